@@ -9,10 +9,10 @@ use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use storage::fs::RealFs;
 use storage::wal::frame::{FrameBuffer, FrameHeader};
-use storage::wal::{LocalLog, Log, MemoryLog};
+use storage::wal::{LocalWal, Log, MemoryWal};
 use storage::{
-    Content, Digest, Environment, Error, Key, KeyRange, Keyspace, LogId, MemberId, Op, Options, Position, Put,
-    PutLease, PutValue, RangeRequest, SystemClock, SystemEntropy, Txn, WatchMessage, WatchSpec, WatchStream, WriterId,
+    Content, Digest, Environment, Error, Key, KeyRange, Keyspace, MemberId, Op, Options, Position, Put, PutLease,
+    PutValue, RangeRequest, SystemClock, SystemEntropy, Txn, WalId, WatchMessage, WatchSpec, WatchStream, WriterId,
 };
 use tempfile::TempDir;
 
@@ -38,8 +38,8 @@ impl Store {
 
     /// With a log that only keeps what it gets: what is left of a change is applying and publishing it.
     fn without_a_log() -> Result<Store, Error> {
-        let log = Box::new(MemoryLog::new(LogId(1)));
-        Store::open(|dir, environment| Keyspace::open_with_log(dir, Options::standard(), environment, log))
+        let log = Box::new(MemoryWal::new(WalId(1)));
+        Store::open(|dir, environment| Keyspace::open_with_wal(dir, Options::standard(), environment, log))
     }
 
     fn open(open: impl FnOnce(&Path, Environment) -> Result<Keyspace, Error>) -> Result<Store, Error> {
@@ -107,7 +107,7 @@ fn appends(criterion: &mut Criterion) {
         group.throughput(Throughput::Elements(records as u64));
         group.bench_function(BenchmarkId::new("puts a frame", records), |bencher| {
             let dir = directory().expect("a directory can be made");
-            let log = LocalLog::create(Arc::new(RealFs), &dir.path().join("log"), LogId(1), 4 << 20);
+            let log = LocalWal::create(Arc::new(RealFs), &dir.path().join("log"), WalId(1), 4 << 20);
             let mut log = log.expect("a log is made in memory");
             let mut next = Position(1);
             timed(bencher, || {

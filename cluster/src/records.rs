@@ -1,4 +1,4 @@
-//! Raft's records, as the payloads of frames in a `LocalLog`.
+//! Raft's records, as the payloads of frames in a `LocalWal`.
 //!
 //! A frame is atomic and ends with the hard state. Nothing is ever cut: an entry replaces those from its index on.
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raft::prelude::{Entry, EntryType};
 use serde::{Deserialize, Serialize};
 use storage::wal::frame::{Frame, FrameBuffer, FrameHeader, MAX_FRAME_LEN};
-use storage::wal::{AppendError, FramePlace, LocalLog, Log, StoredFrame};
+use storage::wal::{AppendError, FramePlace, LocalWal, Log, StoredFrame};
 use storage::{Digest, Error, Position};
 
 use crate::encoding::{decode, encode};
@@ -123,14 +123,14 @@ pub(crate) struct WrittenFrame {
 /// The files of the records.
 #[derive(Debug)]
 pub(crate) struct RecordLog {
-    pub(crate) log: LocalLog,
+    pub(crate) log: LocalWal,
     digest: Digest,
     /// The length of the last frame for which there was no space.
     refused_bytes: usize,
 }
 
 impl RecordLog {
-    pub(crate) fn new(log: LocalLog) -> RecordLog {
+    pub(crate) fn new(log: LocalWal) -> RecordLog {
         RecordLog { digest: log.recovery().digest, log, refused_bytes: 0 }
     }
 
@@ -163,7 +163,7 @@ impl RecordLog {
         self.log.make_room(frame_bytes + RESERVE_BYTES, self.digest).map_err(plain_error)
     }
 
-    /// As `LocalLog::begin_anew`.
+    /// As `LocalWal::begin_anew`.
     pub(crate) fn begin_anew(&mut self, frame_bytes: usize) -> Result<bool, Error> {
         self.log.begin_anew(frame_bytes, self.digest)
     }

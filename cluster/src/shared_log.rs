@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use storage::wal::frame::{FrameBuffer, FrameHeader};
 use storage::wal::{AppendError, Colleagues, FramePlace, Log, StoredFrame};
-use storage::{Digest, Error, LogId, Position};
+use storage::{Digest, Error, Position, WalId};
 
 use crate::handle::ClusterHandle;
 use crate::records::LogEntry;
@@ -14,7 +14,7 @@ use crate::store::RaftStore;
 #[derive(Debug)]
 pub struct SharedLog {
     /// The cluster's id.
-    pub id: LogId,
+    pub id: WalId,
     /// The member's copy of the log.
     pub store: RaftStore,
     /// `None` makes a log that can only be read.
@@ -34,7 +34,7 @@ impl SharedLog {
 }
 
 impl Log for SharedLog {
-    fn id(&self) -> LogId {
+    fn id(&self) -> WalId {
         self.id
     }
 

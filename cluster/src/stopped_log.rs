@@ -4,7 +4,7 @@
 //! say so. All of them are applied, as when the member is made the only one.
 
 use raft::Storage;
-use storage::{Error, LogId, Position, Revision, StoppedMember};
+use storage::{Error, Position, Revision, StoppedMember, WalId};
 
 use crate::records::LOCATION;
 use crate::shared_log::SharedLog;
@@ -28,7 +28,7 @@ pub struct StoppedLog {
 }
 
 impl StoppedLog {
-    /// Applies every entry in the member's records, and writes nothing. Errors: `Corrupt`, `LogMismatch`; `Io`, also for
+    /// Applies every entry in the member's records, and writes nothing. Errors: `Corrupt`, `WalMismatch`; `Io`, also for
     /// a newer log version.
     pub fn apply_to(member: &mut StoppedMember) -> Result<StoppedLog, Error> {
         let (cluster, id) = member.ids();
@@ -37,7 +37,7 @@ impl StoppedLog {
         store.overlook_outvoting();
         let unreadable = |error: raft::Error| Error::corrupt(LOCATION, error.to_string());
         let last = store.last_index().map_err(unreadable)?;
-        let mut log = SharedLog { id: LogId(cluster), store: store.clone(), member: None };
+        let mut log = SharedLog { id: WalId(cluster), store: store.clone(), member: None };
         let mut is_only_voter = true;
         let mut count_as_committed = |index: u64| {
             store.set_committed(index);

@@ -178,7 +178,7 @@ fn flush_at_every_position(seed: u64, length: usize) -> usize {
     // Replayed by a process that has less memory, so that parts arrive in base on the way.
     let mut driver = Embedded::new(never_flushing());
     requests.iter().for_each(|request| drop(driver.apply(request)));
-    driver.limit(Options { recent_changes: 6, ..never_flushing() });
+    driver.limit(Options { memtable_changes: 6, ..never_flushing() });
     assert!(driver.reopen(true));
     let keyspace = driver.keyspace.clone();
     assert_eq!(never, observe(&keyspace, &mut driver), "seed {seed}, flushed while it is replayed");

@@ -26,7 +26,7 @@ fn get_finds_exactly_its_key_now_and_in_the_past() {
     assert_eq!(keyspace.get_at("colour", red).unwrap().unwrap().value, "red");
     assert_eq!(keyspace.get_at("colour", 99), Err(Error::Future { asked: 99, current: 5 }));
     keyspace.compact(blue.0).wait().unwrap();
-    assert_eq!(keyspace.get_at("colour", red), Err(Error::Compacted { asked: red.0, floor: blue.0 }));
+    assert_eq!(keyspace.get_at("colour", red), Err(Error::Compacted { asked: red.0, compacted: blue.0 }));
 }
 
 #[test]

@@ -85,7 +85,7 @@ fn a_compacted_start_is_the_error_of_every_batch() -> Result<(), Error> {
     keyspace.compact(new.0).wait()?;
     let mut watch = keyspace.watch(WatchSpec::key("key")?.starting_at(old))?;
     for _ in 0..2 {
-        assert_eq!(watch.next_batch().wait().err(), Some(Error::Compacted { asked: old.0, floor: new.0 }));
+        assert_eq!(watch.next_batch().wait().err(), Some(Error::Compacted { asked: old.0, compacted: new.0 }));
     }
     Ok(())
 }

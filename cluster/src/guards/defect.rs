@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use storage::dir::{DivergedFiles, Entry, StartBan};
 use storage::fs::FileSystem;
-use storage::wal::LocalLog;
-use storage::{Error, LogId, MemberDirectory, Position};
+use storage::wal::LocalWal;
+use storage::{Error, MemberDirectory, Position, WalId};
 
 use super::identity::PeerGreeting;
 use crate::node::Departure;
@@ -51,7 +51,7 @@ impl Defect {
         match error {
             Error::Corrupt { .. } => Some(Defect::CorruptFile),
             // The file may be another store's, so it is not overwritten.
-            Error::LogMismatch { .. } => Some(Defect::Unusable),
+            Error::WalMismatch { .. } => Some(Defect::Unusable),
             _ => None,
         }
     }
@@ -74,7 +74,7 @@ pub fn store_departure(
 
 /// Opens the log of a locked directory. Also returns the error of the database file, if that file is corrupt. Errors:
 /// `Corrupt` is about the log; `Io`.
-pub fn open_log(directory: &mut MemberDirectory, defect: Option<Defect>) -> Result<(LocalLog, Option<Error>), Error> {
+pub fn open_log(directory: &mut MemberDirectory, defect: Option<Defect>) -> Result<(LocalWal, Option<Error>), Error> {
     if defect == Some(Defect::CorruptFile) && directory.is_member() {
         directory.overlook_database_file();
     }
@@ -105,7 +105,7 @@ pub fn keep_outvoted(
 
 /// The folder is named after the log and its last entry. So one log is copied once, whichever guard asks first, and the
 /// folder of an earlier log never passes for its copy.
-pub(super) fn keep_files(fs: &dyn FileSystem, dir: &Path, log: LogId, last: &LogPoint) -> Result<PathBuf, Error> {
+pub(super) fn keep_files(fs: &dyn FileSystem, dir: &Path, log: WalId, last: &LogPoint) -> Result<PathBuf, Error> {
     let name = format!("term-{}-entry-{}-log-{log}", last.term, last.index);
     DivergedFiles::of(fs, dir).keep(&name).map_err(|error| {
         Error::io(format!("copy this member's files to {}", Entry::Diverged.path(dir).display()), &error)

@@ -70,7 +70,7 @@ impl SnapshotReceiver<'_> {
         self.directory.receive(chunks, |position: Position| {
             if position.0 != point.index {
                 let reason = format!("the state was announced for {}", point.index);
-                return Err(Error::LogMismatch { position, reason });
+                return Err(Error::WalMismatch { position, reason });
             }
             self.store.go_on_from(point)
         })

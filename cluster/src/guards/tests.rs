@@ -8,7 +8,7 @@ use std::time::Duration;
 use storage::dir::{DivergedFiles, Entry, inspect};
 use storage::fs::{FileSystem, OpenMode, SimFs};
 use storage::wal::Standing;
-use storage::{Error, LogId, MemberId, Position};
+use storage::{Error, MemberId, Position, WalId};
 
 use super::defect::{Defect, keep_files, store_departure};
 use super::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, PeerHealth, Stall};
@@ -179,7 +179,7 @@ fn a_directory_is_anothers_if_the_flags_describe_another_member() {
 
 #[test]
 fn only_a_member_without_a_usable_log_needs_a_new_id() {
-    let mismatch = Error::LogMismatch { position: Position(1), reason: String::new() };
+    let mismatch = Error::WalMismatch { position: Position(1), reason: String::new() };
 
     for (found, defect, needs_new_id) in [
         (Defect::of_departure(&Departure::Behind), Defect::Behind, false),
@@ -337,7 +337,7 @@ fn the_diverged_files_of_an_earlier_log_do_not_pass_for_a_copy() {
 
     for (log, content) in [(1, b"old"), (2, b"new"), (2, b"new")] {
         file.write_at(0, content).unwrap();
-        let folder = keep_files(&disk, dir, LogId(log), &last).unwrap();
+        let folder = keep_files(&disk, dir, WalId(log), &last).unwrap();
         assert_eq!(disk.contents(Entry::Base.path(&folder)).unwrap(), content);
     }
     assert_eq!(DivergedFiles::of(&disk, dir).list().unwrap().len(), 2);

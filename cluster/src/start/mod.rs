@@ -70,7 +70,7 @@ pub struct StartFacts {
     pub has_member_entry: bool,
     /// From `CheckForce`: no earlier start has spent `--force-new-cluster`.
     pub may_force: bool,
-    /// From `OpenLog`.
+    /// From `OpenWal`.
     pub log: Option<LogState>,
 }
 
@@ -130,7 +130,7 @@ pub enum StartStep {
     /// Wait whether a cluster expects a member at these peer URLs.
     AwaitCallers,
     /// Lock the directory, and open Raft's log.
-    OpenLog,
+    OpenWal,
     /// A step on the locked directory.
     Prepare(LogStep),
     /// The last step of a member.
@@ -198,12 +198,12 @@ pub enum StartRefusal {
 /// The step after `facts.last`. Once the directory is locked, `facts.log` counts instead of `dir`.
 ///
 /// # Panics
-/// If the start has had its last step, or if `OpenLog` has not set `facts.log`.
+/// If the start has had its last step, or if `OpenWal` has not set `facts.log`.
 pub fn next_step(dir: &DirState, flags: &StartFlags, facts: &StartFacts) -> Result<StartStep, StartRefusal> {
     assert!(!matches!(facts.last, Some(StartStep::ServeAlone | StartStep::Serve)), "the start has ended");
 
     let start = Start { dir, flags, facts };
-    let step = if start.is_ahead(StartStep::OpenLog) { start.before_lock()? } else { start.under_lock()? };
+    let step = if start.is_ahead(StartStep::OpenWal) { start.before_lock()? } else { start.under_lock()? };
 
     assert!(start.is_ahead(step), "{step:?} cannot follow {:?}", facts.last);
     Ok(step)
@@ -351,7 +351,7 @@ impl Start<'_> {
         // An initial member that lists others asks them instead.
         let bootstraps_alone = self.dir.is_new() && !self.flags.must_exist && !member.rejoins && !member.lists_several;
         let awaits_callers = bootstraps_alone && self.is_ahead(StartStep::AwaitCallers);
-        Ok(if awaits_callers { StartStep::AwaitCallers } else { StartStep::OpenLog })
+        Ok(if awaits_callers { StartStep::AwaitCallers } else { StartStep::OpenWal })
     }
 
     fn under_lock(&self) -> Result<StartStep, StartRefusal> {

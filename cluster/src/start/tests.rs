@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Each row: the directory | flags and circumstances | the steps. `FinishMigration` and `OpenLog` are left out.
+/// Each row: the directory | flags and circumstances | the steps. `FinishMigration` and `OpenWal` are left out.
 const OUTCOMES: &str = "
 empty             |                              | ServeAlone
 creating          |                              | ServeAlone
@@ -186,7 +186,7 @@ fn run(dir_words: &[&str], words: &[&str]) -> Vec<String> {
         assert_eq!(step == StartStep::FinishMigration, facts.last.is_none());
 
         match step {
-            StartStep::FinishMigration | StartStep::OpenLog => {}
+            StartStep::FinishMigration | StartStep::OpenWal => {}
             StartStep::Prepare(step) => names.push(format!("{step:?}")),
             step => names.push(format!("{step:?}")),
         }
@@ -200,7 +200,7 @@ fn run(dir_words: &[&str], words: &[&str]) -> Vec<String> {
                 dir = directory(&["empty"]);
                 facts.has_member_entry = true;
             }
-            StartStep::OpenLog => {
+            StartStep::OpenWal => {
                 facts.log = Some(match dir.contents {
                     Contents::Single => LogState::Single,
                     Contents::Member if dir_words.contains(&"gap") => LogState::Gap,

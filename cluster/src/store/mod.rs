@@ -17,8 +17,8 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 use raft::prelude::{Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, StorageError};
-use storage::wal::{FramePlace, LocalLog, Log};
-use storage::{Error, LogId, MemberId, Position};
+use storage::wal::{FramePlace, LocalWal, Log};
+use storage::{Error, MemberId, Position, WalId};
 use tracing::info;
 
 use self::queue::{Queue, Write};
@@ -214,7 +214,7 @@ impl LogIndex {
 
 impl RaftStore {
     /// Reads all records.
-    pub fn open(log: LocalLog) -> Result<RaftStore, Error> {
+    pub fn open(log: LocalWal) -> Result<RaftStore, Error> {
         let mut next = log.first();
         let mut records = RecordLog::new(log);
         let mut index = LogIndex::default();
@@ -252,7 +252,7 @@ impl RaftStore {
     }
 
     /// The random id that the directory got when it was made.
-    pub(crate) fn log_id(&self) -> LogId {
+    pub(crate) fn log_id(&self) -> WalId {
         self.records().log.id()
     }
 
@@ -279,7 +279,7 @@ impl RaftStore {
         let keeps_rest = self.index().term(point.index) == Some(point.term);
         if !keeps_rest && point.index <= hard.commit {
             let reason = format!("the state does not fit the log, which is committed up to {}", hard.commit);
-            return Err(Error::LogMismatch { position: Position(point.index), reason });
+            return Err(Error::WalMismatch { position: Position(point.index), reason });
         }
         if point.term > hard.term {
             hard.term = point.term;
@@ -319,7 +319,7 @@ impl RaftStore {
         let hard = self.hard();
         if self.awaits_state() {
             let reason = "this member has given its data up, and needs the state of another member".to_owned();
-            return Err(Error::LogMismatch { position: flushed, reason });
+            return Err(Error::WalMismatch { position: flushed, reason });
         }
         if hard.term == 0 || self.index().term(flushed.0).is_none() {
             return Err(Error::corrupt(

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use storage::wal::Log;
+use storage::wal::Wal;
 use storage::{Error, Position};
 use tracing::warn;
 

@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use storage::wal::Log;
+use storage::wal::Wal;
 use storage::{Error, Position};
 
 use super::{FRAME_BYTES, LogIndex, RaftStore, weight};

@@ -13,8 +13,8 @@ use cluster::start::{LogState, LogStep, StartFacts, StartRefusal, StartStep, nex
 use cluster::{ClusterHandle, Departure, MemberTable, NodeSettings, RaftStore, SharedLog};
 use storage::dir::{Replacement, inspect};
 use storage::fs::SimFs;
-use storage::wal::Log;
-use storage::{Environment, Error, LogId, MemberDirectory, Options, Position};
+use storage::wal::Wal;
+use storage::{Environment, Error, MemberDirectory, Options, Position, WalId};
 
 use crate::clock::TICKS_PER_SECOND;
 use crate::flags::{MemberEntry, ServerFlags};
@@ -30,8 +30,8 @@ pub(crate) fn data_dir() -> &'static Path {
 /// Small buffers, so that a few seconds of writes cause flushes and new segments.
 fn options() -> Options {
     Options {
-        recent_bytes: 512 << 10,
-        recent_changes: 64,
+        memtable_bytes: 512 << 10,
+        memtable_changes: 64,
         cache_bytes: 1 << 20,
         segment_bytes: 64 << 10,
         batch_bytes: 64 << 10,
@@ -83,7 +83,7 @@ impl From<Departure> for NoStart {
 
 impl From<Error> for NoStart {
     fn from(error: Error) -> NoStart {
-        let is_unusable = matches!(error, Error::Corrupt { .. } | Error::LogMismatch { .. });
+        let is_unusable = matches!(error, Error::Corrupt { .. } | Error::WalMismatch { .. });
         ProcessEnd { defect: is_unusable.then_some(Defect::Unusable), reason: error.to_string() }.into()
     }
 }
@@ -156,7 +156,7 @@ impl Launch {
                     facts.has_member_entry = true;
                 }
                 StartStep::FindMemberEntry => facts.has_member_entry = true,
-                StartStep::OpenLog => facts.log = Some(locked.insert(self.lock()?).state()?),
+                StartStep::OpenWal => facts.log = Some(locked.insert(self.lock()?).state()?),
                 StartStep::Prepare(step) => self.prepare(step, locked.as_mut().unwrap())?,
                 StartStep::Serve => return self.serve(locked.unwrap()),
                 other => panic!("no flag asks for {other:?}"),
@@ -232,7 +232,7 @@ impl Launch {
     fn serve(self, OpenRecords { directory, store, own }: OpenRecords) -> Result<Process, NoStart> {
         let Launch { flags, tail_bytes, disk, network, .. } = self;
         let id = own.from;
-        let log_id = LogId(own.cluster);
+        let log_id = WalId(own.cluster);
         let peers = Arc::new(Peers::new(own, flags.identity, store.clone()));
 
         let of_sender = Arc::clone(&peers);

@@ -167,7 +167,7 @@ impl World {
         let begun = Instant::now();
         let is_flushing = |machine: &Machine| {
             let with_space = machine.process().filter(|_| machine.condition != Condition::Full);
-            with_space.is_some_and(|process| process.keyspace.part_waits() && !process.has_ended())
+            with_space.is_some_and(|process| process.keyspace.memtable_awaits_flush() && !process.has_ended())
         };
         self.threads.await_sleep();
         while self.machines.iter().any(is_flushing) {

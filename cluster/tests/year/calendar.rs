@@ -78,7 +78,7 @@ fn come_to_rest(store: &Store) {
         store.tick();
     }
     let metrics = store.keyspace.metrics();
-    assert_eq!(metrics.recent_active.changes + metrics.recent_frozen.changes, 0, "a quiet store flushes");
+    assert_eq!(metrics.active_memtable.changes + metrics.frozen_memtable.changes, 0, "a quiet store flushes");
 
     // The thread that defragments asks an idle store for this flush. It releases the WAL's spare segments, whose number
     // depends on the timing of threads.

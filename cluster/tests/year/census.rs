@@ -18,7 +18,7 @@ const TABLE_BYTES_SLACK: u64 = 64;
 
 pub(crate) fn take(store: &Store) -> Vec<Count> {
     let volume = store.disk.volume(Path::new(DATA_DIR)).unwrap();
-    let database_bytes = store.keyspace.status().base_bytes;
+    let database_bytes = store.keyspace.status().db_bytes;
     let other_bytes = volume.total - volume.free - database_bytes;
 
     let mut counts = tables(&store.disk.contents(Path::new(DATA_DIR).join("base.redb")).unwrap());

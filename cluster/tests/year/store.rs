@@ -9,8 +9,8 @@ use cluster::{ClusterHandle, MemberTable, NodeSettings, RaftStore, SharedLog};
 use kit::Rng;
 use storage::fs::SimFs;
 use storage::{
-    Clock, Entropy, Environment, HistoryPolicy, Key, Keyspace, LogId, MemberDirectory, MemberId, Options, Position,
-    Tuning, block_on,
+    Clock, Entropy, Environment, HistoryPolicy, Key, Keyspace, MemberDirectory, MemberId, Options, Position, Tuning,
+    WalId, block_on,
 };
 
 /// The server's default for `--history-retention`.
@@ -147,7 +147,7 @@ impl Store {
 /// apart, as in a calm server.
 fn options(cache_bytes: usize) -> Options {
     Options {
-        recent_changes: 8000,
+        memtable_changes: 8000,
         cache_bytes,
         segment_bytes: SEGMENT_BYTES,
         batch_bytes: 64 << 10,
@@ -170,7 +170,7 @@ fn open_member(options: Options, environment: &Environment) -> (Keyspace, Cluste
     let settings = NodeSettings { id: MEMBER, election_ticks: 40, tail_bytes: SEGMENT_BYTES };
     let raft = ClusterHandle::start(settings, store.clone(), |_, _| false).unwrap();
     raft.allow_several_frames(true);
-    let log = SharedLog { id: LogId(CLUSTER), store, member: Some(raft.clone()) };
+    let log = SharedLog { id: WalId(CLUSTER), store, member: Some(raft.clone()) };
     (directory.open(Box::new(log)).unwrap(), raft)
 }
 

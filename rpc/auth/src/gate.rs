@@ -19,7 +19,7 @@ use super::tokens::Tokens;
 
 /// Which callers may call a method while authentication is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum GateRule {
+enum CallerRule {
     /// Everybody. A token is ignored, even an invalid one.
     NoLoginCheck,
     /// Callers without credentials, and callers with valid ones.
@@ -33,41 +33,41 @@ enum GateRule {
     Root,
 }
 
-fn rule(path: &str) -> Option<GateRule> {
+fn rule(path: &str) -> Option<CallerRule> {
     Some(match path.strip_prefix('/')?.split_once('/')? {
-        ("etcdserverpb.KV", "Range" | "RangeStream" | "Put" | "DeleteRange" | "Txn") => GateRule::Named,
-        ("etcdserverpb.KV", "Compact") => GateRule::Root,
-        ("etcdserverpb.Watch", "Watch") | ("etcdserverpb.Lease", "LeaseKeepAlive") => GateRule::EachMessage,
-        ("etcdserverpb.Lease", "LeaseGrant" | "LeaseRevoke" | "LeaseTimeToLive" | "LeaseLeases") => GateRule::Named,
-        ("etcdserverpb.Cluster", "MemberList") => GateRule::Named,
-        ("etcdserverpb.Cluster", "MemberAdd" | "MemberRemove" | "MemberUpdate" | "MemberPromote") => GateRule::Root,
-        ("etcdserverpb.Maintenance", "Status" | "Alarm") => GateRule::Named,
-        ("etcdserverpb.Maintenance", "Defragment" | "Hash" | "HashKV" | "Snapshot") => GateRule::Root,
-        ("etcdserverpb.Maintenance", "MoveLeader" | "Downgrade") => GateRule::Root,
-        ("etcdserverpb.Auth", "Authenticate") => GateRule::NoLoginCheck,
-        ("etcdserverpb.Auth", "AuthStatus") => GateRule::OptionalLogin,
-        ("etcdserverpb.Auth", "UserGet" | "RoleGet") => GateRule::Named,
-        ("etcdserverpb.Auth", "AuthEnable" | "AuthDisable" | "UserList" | "UserAdd" | "UserDelete") => GateRule::Root,
-        ("etcdserverpb.Auth", "UserChangePassword" | "UserGrantRole" | "UserRevokeRole") => GateRule::Root,
-        ("etcdserverpb.Auth", "RoleList" | "RoleAdd" | "RoleDelete") => GateRule::Root,
-        ("etcdserverpb.Auth", "RoleGrantPermission" | "RoleRevokePermission") => GateRule::Root,
-        ("v3lockpb.Lock", "Lock" | "Unlock") => GateRule::Named,
-        ("v3electionpb.Election", "Campaign" | "Proclaim" | "Leader" | "Observe" | "Resign") => GateRule::Named,
-        ("sternpost.v1.History", "Resolve" | "Versions" | "Range" | "Differences" | "Level") => GateRule::Named,
-        ("sternpost.v1.History", "Forget" | "Bump") => GateRule::Root,
-        ("sternpost.v1.Backup", "UploadNow") => GateRule::Root,
-        ("sternpost.v1.Activity", "Top" | "Overview") => GateRule::Named,
-        ("grpc.health.v1.Health", "Check" | "Watch" | "List") => GateRule::NoLoginCheck,
+        ("etcdserverpb.KV", "Range" | "RangeStream" | "Put" | "DeleteRange" | "Txn") => CallerRule::Named,
+        ("etcdserverpb.KV", "Compact") => CallerRule::Root,
+        ("etcdserverpb.Watch", "Watch") | ("etcdserverpb.Lease", "LeaseKeepAlive") => CallerRule::EachMessage,
+        ("etcdserverpb.Lease", "LeaseGrant" | "LeaseRevoke" | "LeaseTimeToLive" | "LeaseLeases") => CallerRule::Named,
+        ("etcdserverpb.Cluster", "MemberList") => CallerRule::Named,
+        ("etcdserverpb.Cluster", "MemberAdd" | "MemberRemove" | "MemberUpdate" | "MemberPromote") => CallerRule::Root,
+        ("etcdserverpb.Maintenance", "Status" | "Alarm") => CallerRule::Named,
+        ("etcdserverpb.Maintenance", "Defragment" | "Hash" | "HashKV" | "Snapshot") => CallerRule::Root,
+        ("etcdserverpb.Maintenance", "MoveLeader" | "Downgrade") => CallerRule::Root,
+        ("etcdserverpb.Auth", "Authenticate") => CallerRule::NoLoginCheck,
+        ("etcdserverpb.Auth", "AuthStatus") => CallerRule::OptionalLogin,
+        ("etcdserverpb.Auth", "UserGet" | "RoleGet") => CallerRule::Named,
+        ("etcdserverpb.Auth", "AuthEnable" | "AuthDisable" | "UserList" | "UserAdd" | "UserDelete") => CallerRule::Root,
+        ("etcdserverpb.Auth", "UserChangePassword" | "UserGrantRole" | "UserRevokeRole") => CallerRule::Root,
+        ("etcdserverpb.Auth", "RoleList" | "RoleAdd" | "RoleDelete") => CallerRule::Root,
+        ("etcdserverpb.Auth", "RoleGrantPermission" | "RoleRevokePermission") => CallerRule::Root,
+        ("v3lockpb.Lock", "Lock" | "Unlock") => CallerRule::Named,
+        ("v3electionpb.Election", "Campaign" | "Proclaim" | "Leader" | "Observe" | "Resign") => CallerRule::Named,
+        ("sternpost.v1.History", "Resolve" | "Versions" | "Range" | "Differences" | "Level") => CallerRule::Named,
+        ("sternpost.v1.History", "Forget" | "Bump") => CallerRule::Root,
+        ("sternpost.v1.Backup", "UploadNow") => CallerRule::Root,
+        ("sternpost.v1.Activity", "Top" | "Overview") => CallerRule::Named,
+        ("grpc.health.v1.Health", "Check" | "Watch" | "List") => CallerRule::NoLoginCheck,
         // Reflection serves the published .proto files, and nothing that is stored.
-        ("grpc.reflection.v1.ServerReflection", "ServerReflectionInfo") => GateRule::NoLoginCheck,
-        ("grpc.reflection.v1alpha.ServerReflection", "ServerReflectionInfo") => GateRule::NoLoginCheck,
+        ("grpc.reflection.v1.ServerReflection", "ServerReflectionInfo") => CallerRule::NoLoginCheck,
+        ("grpc.reflection.v1alpha.ServerReflection", "ServerReflectionInfo") => CallerRule::NoLoginCheck,
         _ => return None,
     })
 }
 
 /// The gate of a server.
 #[derive(Debug)]
-pub struct AccessGate {
+pub struct Authenticator {
     pub keyspace: Keyspace,
     pub tokens: Arc<Tokens>,
 }
@@ -84,7 +84,7 @@ pub fn caller<T>(request: &tonic::Request<T>) -> Caller {
     request.extensions().get().cloned().unwrap_or_default()
 }
 
-impl Admission for AccessGate {
+impl Admission for Authenticator {
     fn admit(&self, request: &mut Request<Body>) -> Result<(), Status> {
         let path = request.uri().path();
         let refusal = if path.starts_with("/v3") { status::refused_recipe } else { status::refused };
@@ -92,11 +92,11 @@ impl Admission for AccessGate {
     }
 }
 
-impl AccessGate {
+impl Authenticator {
     fn authorize(&self, request: &mut Request<Body>) -> Judged<()> {
         let rule = rule(request.uri().path()).ok_or(AccessError::Denied)?;
         let access = self.keyspace.access();
-        if rule == GateRule::EachMessage {
+        if rule == CallerRule::EachMessage {
             let credentials = Credentials::sent_with(request);
             if access.is_enabled()
                 && let Ok(caller) = credentials.caller(&self.tokens, &access)
@@ -104,11 +104,11 @@ impl AccessGate {
                 request.extensions_mut().insert(caller);
             }
             request.extensions_mut().insert(credentials);
-        } else if rule != GateRule::NoLoginCheck && access.is_enabled() {
+        } else if rule != CallerRule::NoLoginCheck && access.is_enabled() {
             let caller = Credentials::sent_with(request).caller(&self.tokens, &access)?;
             let verdict = match rule {
-                GateRule::OptionalLogin if caller == Caller::Nobody => Ok(()),
-                GateRule::Root => access.check_root(&caller),
+                CallerRule::OptionalLogin if caller == Caller::Nobody => Ok(()),
+                CallerRule::Root => access.check_root(&caller),
                 _ => access.check_named(&caller),
             };
             // Record the caller even if the call is refused, so that the audit log can name it.

@@ -19,7 +19,7 @@ mod passwords;
 mod root_password;
 mod tokens;
 
-pub use gate::{AccessGate, Credentials, caller};
+pub use gate::{Authenticator, Credentials, caller};
 pub use jwt::JwtKeys;
 pub use passwords::Passwords;
 pub use root_password::RootPassword;

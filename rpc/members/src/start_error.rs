@@ -48,7 +48,7 @@ impl fmt::Display for StartError {
         match self {
             StartError::Refused(why) | StartError::CannotJoin(why) => f.write_str(why),
             StartError::Banned(ban) => write!(f, "the file {} forbids a start: {}", ban.path.display(), ban.reason),
-            StartError::Storage(error @ (storage::Error::Corrupt { .. } | storage::Error::LogMismatch { .. })) => {
+            StartError::Storage(error @ (storage::Error::Corrupt { .. } | storage::Error::WalMismatch { .. })) => {
                 write!(f, "{error}; {AFTER_CORRUPTION}")
             }
             StartError::Storage(error) => error.fmt(f),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
-use rpc_members::{MemberGate, Node};
+use rpc_members::{MemberAdmission, Node};
 use rpc_net::memory::replies;
 use rpc_state::errors::RequestErrors;
 use rpc_wire::pb::etcdserverpb::ResponseHeader;
@@ -79,7 +79,7 @@ impl Context {
         S: Stream<Item = Result<T, Status>> + Send + 'static,
         E: Future<Output = Status> + Send + 'static,
     {
-        let end = end(&self.config.node, MemberGate::needs_leader(request.metadata().as_ref()));
+        let end = end(&self.config.node, MemberAdmission::needs_leader(request.metadata().as_ref()));
         let answers = answer(request.into_inner()).boxed();
         let Some(end) = end else { return Response::new(answers) };
         let answers = answers.take_until(Box::pin(end));

@@ -14,7 +14,7 @@ pub async fn defragment(keyspace: &Keyspace, metrics: &Arc<Metrics>, reason: &'s
     let metrics = Arc::clone(metrics);
     let task = tokio::spawn(async move {
         let begun = Instant::now();
-        record_begun(&metrics, reason, keyspace.status().base_bytes);
+        record_begun(&metrics, reason, keyspace.status().db_bytes);
         let result = keyspace.defragment().await;
         record_ended(&metrics, &result, begun.elapsed());
         metrics.space.record_defragmentation();

@@ -57,7 +57,7 @@ pub async fn run(
         if poll == 0 || stopped {
             keyspace.take_history_losses().iter().for_each(|loss| metrics.space.record_history_loss(loss));
             keyspace.take_slow_writes().iter().for_each(log_slow_writes);
-            let now = keyspace.metrics().log_sync;
+            let now = keyspace.metrics().wal_sync;
             if let Some(above_seconds) = slowest_since(&before, &now).filter(|bound| *bound >= SLOW_SYNC_SECONDS) {
                 warn!(above_seconds, "slow sync of the log: all writes waited for the disk");
             }

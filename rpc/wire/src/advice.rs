@@ -1,7 +1,7 @@
 //! The advice that an operator gets after corruption, in logs, statuses and on `/health`.
 
 use storage::Error;
-use storage::wal::LocalLog;
+use storage::wal::LocalWal;
 
 /// The next step for an operator who learns of corruption.
 pub const AFTER_CORRUPTION: &str = "run `sternpost verify DIR` while the server is stopped; \
@@ -28,5 +28,5 @@ pub fn on_corruption(corruption: &Error) -> String {
 fn file_of(corruption: &Error) -> &str {
     let location = if let Error::Corrupt { place: location, .. } = corruption { location } else { "" };
     let file = location.rsplit_once(" at offset ").and_then(|(path, _)| path.rsplit('/').next());
-    file.filter(|name| LocalLog::owns_file(name)).unwrap_or("base.redb")
+    file.filter(|name| LocalWal::owns_file(name)).unwrap_or("base.redb")
 }

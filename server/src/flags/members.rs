@@ -160,7 +160,8 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits, obstacles: &mut 
         heartbeat,
         election,
         avoids_leadership: is_given(matches, "avoid-leadership"),
-        checkpoints_leases: is_given(matches, "enable-lease-checkpoint") || has_gate(matches, "LeaseCheckpoint"),
+        checkpoints_leases: is_given(matches, "enable-lease-checkpoint")
+            || has_authenticator(matches, "LeaseCheckpoint"),
         sizes_log_by_volume: !matches.contains_id("recent-bytes"),
         compare_interval: compare_interval.filter(|interval| !interval.is_zero()),
     }
@@ -168,7 +169,7 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits, obstacles: &mut 
 
 /// The first advertised address; one of loopback only if there is no other.
 fn source_address(matches: &ArgMatches) -> Option<IpAddr> {
-    if !is_given(matches, "set-member-localaddr") && !has_gate(matches, "SetMemberLocalAddr") {
+    if !is_given(matches, "set-member-localaddr") && !has_authenticator(matches, "SetMemberLocalAddr") {
         return None;
     }
 
@@ -178,7 +179,7 @@ fn source_address(matches: &ArgMatches) -> Option<IpAddr> {
 }
 
 /// etcd 3.6 has feature gates in place of some flags.
-fn has_gate(matches: &ArgMatches, gate: &str) -> bool {
+fn has_authenticator(matches: &ArgMatches, gate: &str) -> bool {
     let gates = matches.get_one::<String>("feature-gates").into_iter().flat_map(|gates| gates.split(','));
     let mut values = gates.filter_map(|gate| gate.split_once('=')).filter(|(name, _)| name.trim() == gate);
     values.next_back().is_some_and(|(_, value)| super::grammar::switch(value.trim()) == Ok(true))

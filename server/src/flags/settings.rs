@@ -60,8 +60,8 @@ pub(crate) struct Settings {
     pub(crate) advertise_peer_urls: Vec<String>,
     /// The limits of the keyspace.
     pub(crate) storage: storage::Options,
-    /// No flag fixes `storage.recent_bytes`, so the changes in memory grow with the data up to that size.
-    pub(crate) recent_follows_data: bool,
+    /// No flag fixes `storage.memtable_bytes`, so the changes in memory grow with the data up to that size.
+    pub(crate) memtable_follows_data: bool,
     /// The limits of connections.
     pub(crate) limits: Limits,
     /// The largest request that changes something, in bytes.
@@ -131,7 +131,7 @@ pub(super) fn build(
 
     let settings = Settings {
         storage: storage_options(matches, own(&data_dir), obstacles),
-        recent_follows_data: matches.get_one::<u64>("recent-bytes").is_none(),
+        memtable_follows_data: matches.get_one::<u64>("recent-bytes").is_none(),
         compresses_values: *matches.get_one("compress-values").expect("the table gives this flag a default"),
         history: history::policy(matches),
         compaction_rule: history::compaction_rule(matches),
@@ -218,10 +218,10 @@ fn storage_options(matches: &ArgMatches, mut options: storage::Options, obstacle
         options.cache_bytes = bytes;
     }
     if let Some(bytes) = size("recent-bytes") {
-        options.recent_bytes = bytes;
+        options.memtable_bytes = bytes;
     }
     if let Some(changes) = size("recent-changes") {
-        options.recent_changes = changes;
+        options.memtable_changes = changes;
     }
     if let Some(bytes) = own("segment-bytes") {
         options = options.with_segment_bytes(bytes);

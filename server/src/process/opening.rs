@@ -45,7 +45,7 @@ pub(crate) async fn open(
     let policy = settings.history.clone();
     let compaction_rule = settings.compaction_rule;
     let backup = settings.backup.clone();
-    let recent_follows_data = settings.recent_follows_data;
+    let memtable_follows_data = settings.memtable_follows_data;
     let compresses = settings.compresses_values;
     // Before a member answers the others, which compare their settings with its own.
     backup.iter().for_each(|backup| state.backup.turn_on(backup));
@@ -54,8 +54,8 @@ pub(crate) async fn open(
         let backup = backup.as_ref().map(|backup| backup as &dyn BackupSource);
         let node = Start::new(opening, flags, &adoption, backup).run(row)?;
         node.keyspace().server().set_compaction_rule(compaction_rule);
-        if recent_follows_data {
-            node.keyspace().size_recent_by_data();
+        if memtable_follows_data {
+            node.keyspace().size_memtable_by_data();
         }
         for stored in [node.keyspace().compress_values(compresses), node.keyspace().keep_history(policy)] {
             match stored {

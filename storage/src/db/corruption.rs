@@ -1,11 +1,12 @@
-//! What an open base does about corruption: it keeps the verdict, checks it again at a start, and stays readable.
+//! What an open database file does about corruption: it keeps the verdict, checks it again at a start, and stays
+//! readable.
 
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::db::file::verdict::{CorruptionVerdict, Severity};
-use crate::db::{Base, BaseReader, open};
+use crate::db::{Db, DbReader, open};
 use crate::dir::Entry;
 use crate::locks::lock;
 use crate::model::error::Error;
@@ -17,7 +18,7 @@ pub(crate) enum VerdictMarker {
     Missing,
 }
 
-impl Base {
+impl Db {
     pub(crate) fn verdict(&self) -> &Arc<CorruptionVerdict> {
         self.guard.verdict()
     }
@@ -65,8 +66,8 @@ impl Base {
         self.verdict().keep_in(&self.fs, self.marker_path(), marker == VerdictMarker::Exists);
     }
 
-    /// Takes over from a base of which this one is a verified copy. The verdict on that one ends.
-    pub(super) fn take_over_verdict(&self, old: &Base) {
+    /// Takes over from a database file of which this one is a verified copy. The verdict on that one ends.
+    pub(super) fn take_over_verdict(&self, old: &Db) {
         self.guard.record_rename(&self.file);
         if old.verdict().is_kept() {
             self.keep_verdict(if old.verdict().worst().is_some() {
@@ -96,9 +97,9 @@ impl Base {
         self.guard.check_name(self.fs.as_ref())
     }
 
-    /// A `BaseReader`, if corruption during a commit has ended the database. Only the thread that removes value
+    /// A `DbReader`, if corruption during a commit has ended the database. Only the thread that removes value
     /// files may call this.
-    pub(crate) fn reader_after_corruption(&self) -> Option<Arc<BaseReader>> {
+    pub(crate) fn reader_after_corruption(&self) -> Option<Arc<DbReader>> {
         if !self.guard.has_failed() {
             return None;
         }
@@ -107,7 +108,7 @@ impl Base {
         let file = self.backend.file();
         let (database, _) = open::database_beside(file, &self.file, self.cache_bytes, Some(&guard)).ok()?;
         guard.admit_readers();
-        let reader = BaseReader::new(&database, &self.files).ok()?;
+        let reader = DbReader::new(&database, &self.files).ok()?;
         (reader.meta == *self.meta()).then(|| Arc::new(reader))
     }
 }

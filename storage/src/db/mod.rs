@@ -1,19 +1,19 @@
-//! Base, the database file: the MVCC keyspace in the tables of redb. No other module uses redb.
+//! The database file: the MVCC keyspace in the tables of redb. No other module uses redb.
 //!
 //! Each put and each deletion is a *version* of its key. A `RevisionPair` identifies it: the revision, and the number
 //! of the change within that revision. Two tables store every version, and `schema/mod.rs` lists the others:
 //!
 //! - `index` is sorted by key, and answers reads. It has the version triple, the lease and a small value.
-//! - `history` is sorted by revision, and answers watches of the past. It has the key and a large value.
+//! - `changes` is sorted by revision, and answers watches of the past. It has the key and a large value.
 //!
 //! The rows of `index` that only kept history needs move to a partition of their own (`schema/kept_index.rs`).
 //!
 //! Three calls do the main work:
 //!
-//! - `Base::flush` writes a memtable and its WAL position in one commit. So after a crash, base contains the memtable
-//!   completely or not at all, and the start replays the WAL from that position.
-//! - `Base::sweep` deletes the versions that a compaction has made unreadable (`write/sweep.rs`).
-//! - `Base::reader` begins a read transaction. redb frees its pages only when it is dropped, so readers and commits
+//! - `Db::flush` writes a memtable and its WAL position in one commit. So after a crash, the database file contains the
+//!   memtable completely or not at all, and the start replays the WAL from that position.
+//! - `Db::sweep` deletes the versions that a compaction has made unreadable (`write/sweep.rs`).
+//! - `Db::reader` begins a read transaction. redb frees its pages only when it is dropped, so readers and commits
 //!   never wait for each other. But a long-lived reader makes the file grow.
 //!
 //! Each of these modules imports only from those above it in the table. No script checks that.
@@ -24,11 +24,11 @@
 //! | `schema` | the tables, the bytes of their rows, and the write transaction |
 //! | `codec` | the compression of values, and deltas between them |
 //! | `usage` | the bytes in use, and the most space that a commit takes |
-//! | `read` | the reads of a `BaseReader` |
+//! | `read` | the reads of a `DbReader` |
 //! | `open` | opening a file, and checking it after a crash |
 //! | `scrub` | the search for corruption in the background |
-//! | `corruption` | what base does once corruption is found |
-//! | `tally` | the count of the bytes of kept history |
+//! | `corruption` | what the database file does once corruption is found |
+//! | `kept_size` | the count of the bytes of kept history |
 //! | `write` | flush, sweep, and the other commits |
 //! | `copy` | whole copies: a defragmentation, a snapshot transfer, an import |
 //! | `salvage` | a new file from the intact rows of a corrupt one |
@@ -46,7 +46,7 @@ use redb::{Database, ReadTransaction, ReadableDatabase};
 
 use crate::fs::FileSystem;
 use crate::locks::lock;
-use crate::memtable::PartData;
+use crate::memtable::MemtableData;
 use crate::memtable::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 use crate::model::access::Access;
 use crate::model::error::Error;
@@ -57,12 +57,12 @@ mod codec;
 pub(crate) mod copy;
 mod corruption;
 pub(crate) mod file;
+mod kept_size;
 mod open;
 mod read;
 mod salvage;
 pub(crate) mod schema;
 mod scrub;
-mod tally;
 #[cfg(test)]
 mod tests;
 mod usage;
@@ -73,6 +73,7 @@ pub(crate) use copy::defragmentation::{Defragmentation, DefragmentationStep, unf
 use file::backend::Backend;
 use file::errors::{InTable, name_file};
 use file::guard::PageGuard;
+use kept_size::{CountBasis, KeptHistorySize};
 pub(crate) use open::check_pages;
 pub(crate) use open::{has_newer_format, pin_value_files, reached, stored_format};
 pub(crate) use read::backward_reader::{BackwardReader, ChangeHead};
@@ -80,7 +81,7 @@ use read::history_count::CountedStretch;
 pub(crate) use read::index_extract::NextVersion;
 pub(crate) use read::scan::Tombstones;
 pub use salvage::Lost;
-pub(crate) use salvage::corrupt_file::CorruptBase;
+pub(crate) use salvage::corrupt_file::CorruptDb;
 pub(crate) use salvage::hollow_versions::Hollow;
 pub(crate) use salvage::{SalvageTarget, Salvaged, salvage};
 pub(crate) use schema::features::{Feature, Features};
@@ -88,17 +89,16 @@ pub(crate) use schema::kept_history::KeptHistory;
 use schema::meta::Meta;
 use schema::row_count::RowCount;
 pub(crate) use schema::tables::TableId;
-use schema::transaction::{BaseTxn, RowObserver};
+use schema::transaction::{DbTxn, RowObserver};
 use schema::value_files::UsedValueFiles;
-use tally::{CountBasis, KeptHistoryTally};
-pub(crate) use usage::{COMMIT_BYTES, copy_bytes, worst_part_bytes};
+pub(crate) use usage::{COMMIT_BYTES, copy_bytes, worst_memtable_bytes};
 pub(crate) use write::encoded_value::CompressedValues;
 pub(crate) use write::flush::{Garbage, LargeValues};
 pub(crate) use write::move_rows::merge_kept_index;
 
 /// The open database file.
 #[derive(Debug)]
-pub(crate) struct Base {
+pub(crate) struct Db {
     database: Arc<Database>,
     backend: Backend,
     guard: Arc<PageGuard>,
@@ -111,7 +111,7 @@ pub(crate) struct Base {
     /// The space that the rows take, as of the last commit.
     row_count: Mutex<RowCount>,
     /// The bytes of kept history. They change only while `commits` is locked.
-    tally: Mutex<KeptHistoryTally>,
+    kept_size: Mutex<KeptHistorySize>,
     /// The value files that the last commit points into.
     used_files: Mutex<UsedValueFiles>,
     files: Arc<ValueFiles>,
@@ -120,13 +120,13 @@ pub(crate) struct Base {
     cache_bytes: usize,
 }
 
-/// A redb read transaction: base as one commit left it. It is cheap to share, and pins that commit's pages while it
-/// lives.
-pub(crate) struct BaseReader {
+/// A redb read transaction: the database file as one commit left it. It is cheap to share, and pins that commit's pages
+/// while it lives.
+pub(crate) struct DbReader {
     index: read::scan::ScannedRows,
     /// `None` if the table has no rows.
     kept_index: Option<read::scan::ScannedRows>,
-    history: read::scan::ScannedRows,
+    changes: read::scan::ScannedRows,
     lease_keys: read::scan::ScannedRows,
     txn: ReadTransaction,
     meta: Meta,
@@ -137,46 +137,47 @@ pub(crate) struct BaseReader {
     _database: Arc<dyn Any + Send + Sync>,
 }
 
-impl Base {
-    /// Creates an empty base in a new file, and makes the file and its name durable. A crash in the middle leaves a
-    /// file that `open` refuses. Errors: `NoSpace`; `Io`, also if the file exists.
-    pub(crate) fn create(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<Base, Error> {
+impl Db {
+    /// Creates an empty database file in a new file, and makes the file and its name durable. A crash in the middle
+    /// leaves a file that `open` refuses. Errors: `NoSpace`; `Io`, also if the file exists.
+    pub(crate) fn create(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<Db, Error> {
         Builder::create(fs, file, cache_bytes)?.finish(Meta::NEW.applied, Meta::NEW.cursor)
     }
 
-    /// Opens base. Errors: `Corrupt` for a missing, empty, corrupt or foreign file; `Io`, also for a newer format.
-    pub(crate) fn open(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<Base, Error> {
+    /// Opens the database file. Errors: `Corrupt` for a missing, empty, corrupt or foreign file; `Io`, also for a newer
+    /// format.
+    pub(crate) fn open(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<Db, Error> {
         open::open(fs, file, cache_bytes).map_err(|error| name_file(file, error))
     }
 
     /// Begins a read transaction at the last commit. Only the thread that removes value files may call this, so that
     /// none is removed before the reader has pinned it. Errors: `Io`, `Corrupt`.
-    pub(crate) fn reader(&self) -> Result<Arc<BaseReader>, Error> {
-        BaseReader::new(&self.database, &self.files).map(Arc::new)
+    pub(crate) fn reader(&self) -> Result<Arc<DbReader>, Error> {
+        DbReader::new(&self.database, &self.files).map(Arc::new)
     }
 
     /// Writes a memtable and its WAL position in one durable commit. `Garbage::Drop` also compacts the memtable's keys;
     /// `Garbage::Leave` leaves them to the sweep.
-    /// Errors, all fatal: `Io`, after which the memtable may or may not be in base; `Corrupt`.
+    /// Errors, all fatal: `Io`, after which the memtable may or may not be in the database file; `Corrupt`.
     ///
     /// # Panics
     ///
-    /// If the memtable is not newer than the contents of base.
-    pub(crate) fn flush(&self, part: &PartData, garbage: Garbage) -> Result<FlushReport, Error> {
-        self.flush_with(part, garbage, LargeValues::Copy)
+    /// If the memtable is not newer than the contents of the database file.
+    pub(crate) fn flush(&self, memtable: &MemtableData, garbage: Garbage) -> Result<FlushReport, Error> {
+        self.flush_with(memtable, garbage, LargeValues::Copy)
     }
 
     /// Like `flush`. With `LargeValues::Leave`, large values may stay in the WAL, whose segments become value files.
     pub(crate) fn flush_with(
         &self,
-        part: &PartData,
+        memtable: &MemtableData,
         garbage: Garbage,
         values: LargeValues,
     ) -> Result<FlushReport, Error> {
-        if self.can_point_to_values(part) && values == LargeValues::Leave {
-            return self.flush_leaving_values(part, garbage);
+        if self.can_point_to_values(memtable) && values == LargeValues::Leave {
+            return self.flush_leaving_values(memtable, garbage);
         }
-        self.commit(|txn, before| write::flush::write(txn, before, part, garbage, LargeValues::Copy, None))
+        self.commit(|txn, before| write::flush::write(txn, before, memtable, garbage, LargeValues::Copy, None))
     }
 
     /// Runs one step of the sweep, in one durable commit. It visits the next `rows_max` or so versions up to
@@ -194,33 +195,35 @@ impl Base {
     }
 
     /// Runs `work` in one durable commit. `work` receives the previous `meta` and returns the new one.
-    fn commit<T>(&self, work: impl FnOnce(&BaseTxn<'_>, &Meta) -> Result<(Meta, T), Error>) -> Result<T, Error> {
-        self.commit_with_tally(|txn, before, _| work(txn, before).map(|(after, report)| (after, Vec::new(), report)))
+    fn commit<T>(&self, work: impl FnOnce(&DbTxn<'_>, &Meta) -> Result<(Meta, T), Error>) -> Result<T, Error> {
+        self.commit_with_kept_size(|txn, before, _| {
+            work(txn, before).map(|(after, report)| (after, Vec::new(), report))
+        })
     }
 
     /// Like `commit`, for work that also returns the stretches of kept history that it has counted.
-    fn commit_with_tally<T>(
+    fn commit_with_kept_size<T>(
         &self,
-        work: impl FnOnce(&BaseTxn<'_>, &Meta, &mut KeptHistoryTally) -> Result<(Meta, Vec<CountedStretch>, T), Error>,
+        work: impl FnOnce(&DbTxn<'_>, &Meta, &mut KeptHistorySize) -> Result<(Meta, Vec<CountedStretch>, T), Error>,
     ) -> Result<T, Error> {
         let _commits = lock(&self.commits);
         self.check_name()?;
         let _commit = self.guard.begin_commit()?;
 
         let before = *self.meta();
-        let mut tally = self.tally();
+        let mut kept_size = self.kept_size();
         let scrub = lock(&self.scrub);
         let scrub = scrub.as_ref().map(|scrub| scrub as &dyn RowObserver);
         let (after, used_files, count, report) = schema::transaction::durably(&self.database, |redb| {
             let encoded = before.compression.bytes.into();
             let count = (*self.row_count()).into();
-            let mut txn = BaseTxn { redb, scrub, used_files: self.used_files().clone().into(), encoded, count };
+            let mut txn = DbTxn { redb, scrub, used_files: self.used_files().clone().into(), encoded, count };
             let basis = CountBasis::read(redb, &before)?;
 
-            let (mut after, counted, report) = work(&txn, &before, &mut tally)?;
+            let (mut after, counted, report) = work(&txn, &before, &mut kept_size)?;
 
             txn.write_counts(&before, &mut after, &self.files)?;
-            tally.follow(redb, &basis, &CountBasis::read(redb, &after)?, counted)?;
+            kept_size.follow(redb, &basis, &CountBasis::read(redb, &after)?, counted)?;
             Ok((after, txn.used_files.into_inner(), txn.count.into_inner(), report))
         })?;
 
@@ -228,7 +231,7 @@ impl Base {
         *self.meta() = after;
         *self.used_files() = used_files;
         *self.row_count() = count;
-        *lock(&self.tally) = tally;
+        *lock(&self.kept_size) = kept_size;
 
         // The WAL is trimmed next. So check again that the file was not deleted or replaced: the commit must be in the
         // file that the next start opens.
@@ -239,13 +242,13 @@ impl Base {
     /// Checks that the disk has space for the worst case of flushing this memtable. Returns the `Garbage` to flush
     /// with: the given one, or `Keep` if space is short, because dropping versions needs extra space at first. Errors:
     /// `NoSpace`, with nothing written; `Io`.
-    pub(crate) fn reserve(&self, part: &PartData, garbage: Garbage) -> Result<Garbage, Error> {
+    pub(crate) fn reserve(&self, memtable: &MemtableData, garbage: Garbage) -> Result<Garbage, Error> {
         let free = self.free_bytes()?;
         let in_use = self.size_bytes();
 
-        let fits = |choice: &Garbage| write::flush_size::worst_flush_bytes(part, *choice, in_use) <= free;
+        let fits = |choice: &Garbage| write::flush_size::worst_flush_bytes(memtable, *choice, in_use) <= free;
         let garbage = [garbage, Garbage::Leave].into_iter().find(fits).ok_or(Error::NoSpace)?;
-        self.backend.allow_ahead(free - write::flush_size::worst_flush_bytes(part, garbage, in_use));
+        self.backend.allow_ahead(free - write::flush_size::worst_flush_bytes(memtable, garbage, in_use));
         Ok(garbage)
     }
 
@@ -318,7 +321,7 @@ impl Base {
         self.backend.bytes_written()
     }
 
-    /// Makes all further input and output of this base fail, so that dropping it writes nothing.
+    /// Makes all further input and output of this database file fail, so that dropping it writes nothing.
     pub(crate) fn halt(&self) {
         self.backend.halt();
     }
@@ -335,32 +338,32 @@ impl Base {
     }
 }
 
-impl BaseReader {
+impl DbReader {
     /// Opens a database file that no process has open, and writes nothing to it. Errors: `Corrupt`; `Io`, also for a
     /// newer format.
-    pub(crate) fn of_file(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<BaseReader, Error> {
+    pub(crate) fn of_file(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<DbReader, Error> {
         open::read_only(fs, file, cache_bytes)
     }
 
     fn new<D: ReadableDatabase + Send + Sync + 'static>(
         database: &Arc<D>,
         files: &Arc<ValueFiles>,
-    ) -> Result<BaseReader, Error> {
+    ) -> Result<DbReader, Error> {
         let txn = database.begin_read().in_table("the last commit")?;
         let table = txn.open_table(schema::tables::META).in_table("meta")?;
         let meta = Meta::read(&table)?;
         let kept = KeptHistory::read(&table, &meta)?;
         let used_files = UsedValueFiles::read(&table, &meta, files)?;
-        Ok(BaseReader { kept, used_files, ..BaseReader::with(database, files, txn, meta)? })
+        Ok(DbReader { kept, used_files, ..DbReader::with(database, files, txn, meta)? })
     }
 
     /// Opens the tables without reading `meta`, which may be missing or wrong.
     fn of_tables<D: ReadableDatabase + Send + Sync + 'static>(
         database: &Arc<D>,
         files: &Arc<ValueFiles>,
-    ) -> Result<BaseReader, Error> {
+    ) -> Result<DbReader, Error> {
         let txn = database.begin_read().in_table("the last commit")?;
-        BaseReader::with(database, files, txn, Meta::NEW)
+        DbReader::with(database, files, txn, Meta::NEW)
     }
 
     fn with<D: Send + Sync + 'static>(
@@ -368,13 +371,13 @@ impl BaseReader {
         files: &Arc<ValueFiles>,
         txn: ReadTransaction,
         meta: Meta,
-    ) -> Result<BaseReader, Error> {
+    ) -> Result<DbReader, Error> {
         let open = |id: TableId| txn.open_table(id.definition()).in_table(id.name());
         let kept_index = meta.features.has(Feature::KeptIndex).then(|| txn.open_table(schema::tables::KEPT_INDEX));
-        Ok(BaseReader {
+        Ok(DbReader {
             index: open(TableId::Index)?,
             kept_index: kept_index.transpose().in_table("index")?,
-            history: open(TableId::History)?,
+            changes: open(TableId::Changes)?,
             lease_keys: open(TableId::LeaseKeys)?,
             meta,
             kept: None,
@@ -425,7 +428,7 @@ impl BaseReader {
         (rows(&self.index), self.kept_index.as_ref().map_or(0, rows))
     }
 
-    /// The bounds of the kept history; `None` if base keeps none.
+    /// The bounds of the kept history; `None` if the database file keeps none.
     pub(crate) fn kept(&self) -> Option<&KeptHistory> {
         self.kept.as_ref()
     }
@@ -436,7 +439,7 @@ impl BaseReader {
     }
 }
 
-impl std::fmt::Debug for BaseReader {
+impl std::fmt::Debug for DbReader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("BaseReader").field("meta", &self.meta).finish_non_exhaustive()
     }
@@ -455,7 +458,7 @@ pub(crate) enum Version {
         version: i64,
         /// The lease; 0 if none.
         lease: i64,
-        /// The value, or the length of a value in `history`.
+        /// The value, or the length of a value in `changes`.
         value: IndexValue,
     },
 }
@@ -465,8 +468,8 @@ pub(crate) enum Version {
 pub(crate) enum IndexValue {
     /// A small value, which lies in the row itself.
     Inline(Bytes),
-    /// The length of a value that lies in `history`, under the version's revision pair.
-    History(u64),
+    /// The length of a value that lies in `changes`, under the version's revision pair.
+    InChanges(u64),
 }
 
 /// The contents of the small tables, loaded into memory at startup.
@@ -491,14 +494,14 @@ pub(crate) struct SmallTables {
 pub(crate) struct FlushReport {
     /// Versions written.
     pub(crate) versions_written: u64,
-    /// Compacted versions that were removed from base or never written.
+    /// Compacted versions that were removed from the database file or never written.
     pub(crate) versions_dropped: u64,
 }
 
 /// The result of a sweep step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SweepReport {
-    /// Rows of `history` visited.
+    /// Rows of `changes` visited.
     pub(crate) rows_visited: u64,
     /// Versions dropped.
     pub(crate) versions_dropped: u64,
@@ -506,7 +509,7 @@ pub(crate) struct SweepReport {
     pub(crate) done: bool,
 }
 
-/// The bytes of keys and values in base, before compression. Every commit keeps them up to date.
+/// The bytes of keys and values in the database file, before compression. Every commit keeps them up to date.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
     /// The bytes of the newest version of every key that exists.

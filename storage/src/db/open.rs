@@ -15,7 +15,7 @@ use crate::db::file::verdict::CorruptionVerdict;
 use crate::db::schema::features::StoredFormat;
 use crate::db::schema::meta::Meta;
 use crate::db::schema::{layout, tables};
-use crate::db::{Base, BaseReader, Features};
+use crate::db::{Db, DbReader, Features};
 use crate::fs::{File, FileSystem, OpenMode, Overlay};
 use crate::memtable::cost::PAGE_BYTES;
 use crate::memtable::rows::Applied;
@@ -49,27 +49,27 @@ pub(super) fn sync_directory(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<()
     fs.sync_dir(directory).map_err(|error| Error::io(format!("syncing {}", directory.display()), &error))
 }
 
-/// Opens an existing base. Refuses an empty or foreign file before redb sees it: redb would initialise an empty file,
-/// and lost data must not look like a fresh start.
-pub(super) fn open(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Base, Error> {
+/// Opens an existing the database file. Refuses an empty or foreign file before redb sees it: redb would initialise an
+/// empty file, and lost data must not look like a fresh start.
+pub(super) fn open(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Db, Error> {
     let file = file_of_redb(fs, path, OpenMode::ReadWrite)?;
     check_before_writing(Arc::clone(&file), path)?;
     let (database, backend) = hand_over(file, path, cache_bytes, Some(&new_guard(path)))?;
-    base(fs, path, database, backend, cache_bytes)
+    db(fs, path, database, backend, cache_bytes)
 }
 
-/// Closes a base that has no reader. A drop would ignore the errors of redb's last commit.
-pub(super) fn close(base: Base) -> Result<(), Error> {
-    let database = Arc::into_inner(base.database).expect("no snapshot is left");
-    database.close().map_err(|error| file_fault(&format!("closing {}", base.file.display()), &base.file, error))
+/// Closes a database file that has no reader. A drop would ignore the errors of redb's last commit.
+pub(super) fn close(db: Db) -> Result<(), Error> {
+    let database = Arc::into_inner(db.database).expect("no snapshot is left");
+    database.close().map_err(|error| file_fault(&format!("closing {}", db.file.display()), &db.file, error))
 }
 
-/// Opens base without writing to the file. If redb must repair the file, the repair stays in memory.
-pub(super) fn read_only(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<BaseReader, Error> {
+/// Opens the database file without writing to the file. If redb must repair the file, the repair stays in memory.
+pub(super) fn read_only(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<DbReader, Error> {
     match beside(fs, path, cache_bytes, Arc::default()) {
         Ok((reader, _)) => Ok(reader),
         Err(_) => {
-            BaseReader::new(&repaired(fs, path, cache_bytes, Some(&new_guard(path)))?, &ValueFiles::beside(fs, path))
+            DbReader::new(&repaired(fs, path, cache_bytes, Some(&new_guard(path)))?, &ValueFiles::beside(fs, path))
         }
     }
 }
@@ -84,7 +84,7 @@ pub(crate) fn check_pages(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: us
     let mut builder = Database::builder();
     builder.set_cache_size(cache_bytes).set_check_integrity_on_open(true);
     let database = Arc::new(builder.create_with_backend(backend).map_err(|error| file_fault(&doing, path, error))?);
-    let found = BaseReader::new(&database, &ValueFiles::beside(fs, path))?.meta;
+    let found = DbReader::new(&database, &ValueFiles::beside(fs, path))?.meta;
     if found == expected {
         return Ok(());
     }
@@ -93,21 +93,21 @@ pub(crate) fn check_pages(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: us
 }
 
 /// Like `read_only`, for a salvage. It passes corrupt pages to redb, which may panic: their intact rows are wanted.
-pub(super) fn read_unchecked(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<BaseReader, Error> {
+pub(super) fn read_unchecked(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<DbReader, Error> {
     let file = file_of_redb(fs, path, OpenMode::Read)?;
     let files = ValueFiles::beside(fs, path);
     database_beside(file, path, cache_bytes, None)
-        .and_then(|(database, _)| BaseReader::new(&database, &files))
-        .or_else(|_| BaseReader::new(&repaired(fs, path, cache_bytes, None)?, &files))
+        .and_then(|(database, _)| DbReader::new(&database, &files))
+        .or_else(|_| DbReader::new(&repaired(fs, path, cache_bytes, None)?, &files))
 }
 
 /// Like `read_unchecked`, but ignores `meta`, which may be corrupt.
-pub(super) fn read_tables(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<BaseReader, Error> {
+pub(super) fn read_tables(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<DbReader, Error> {
     let file = file_of_redb(fs, path, OpenMode::Read)?;
     let files = ValueFiles::beside(fs, path);
     database_beside(file, path, cache_bytes, None)
-        .and_then(|(database, _)| BaseReader::of_tables(&database, &files))
-        .or_else(|_| BaseReader::of_tables(&repaired(fs, path, cache_bytes, None)?, &files))
+        .and_then(|(database, _)| DbReader::of_tables(&database, &files))
+        .or_else(|_| DbReader::of_tables(&repaired(fs, path, cache_bytes, None)?, &files))
 }
 
 /// The file as redb would repair it, with everything that it writes kept in memory.
@@ -157,29 +157,29 @@ fn hand_over(
     Ok((database, backend))
 }
 
-pub(super) fn base(
+pub(super) fn db(
     fs: &Arc<dyn FileSystem>,
     path: &Path,
     database: Database,
     backend: Backend,
     cache_bytes: usize,
-) -> Result<Base, Error> {
+) -> Result<Db, Error> {
     let guard = Arc::clone(backend.guard().expect("only a salvage reads without checks"));
     guard.admit_readers();
     let database = Arc::new(database);
     let files = ValueFiles::beside(fs, path);
-    let opened = BaseReader::new(&database, &files)
-        .and_then(|opened| Ok((opened.stored_row_count(&backend)?, opened.stored_tally()?, opened)));
+    let opened = DbReader::new(&database, &files)
+        .and_then(|opened| Ok((opened.stored_row_count(&backend)?, opened.stored_kept_size()?, opened)));
     if opened.is_err() {
-        // A refused base must stay untouched, so block the commit that redb makes on drop.
+        // A refused the database file must stay untouched, so block the commit that redb makes on drop.
         backend.halt();
     }
-    let (row_count, tally, meta, used_files) =
-        opened.map(|(count, tally, opened)| (count, tally, opened.meta, opened.used_files))?;
+    let (row_count, kept_size, meta, used_files) =
+        opened.map(|(count, kept_size, opened)| (count, kept_size, opened.meta, opened.used_files))?;
     let fs = Arc::clone(fs);
     let file = path.to_owned();
     let scrub = Mutex::default();
-    Ok(Base {
+    Ok(Db {
         database,
         backend,
         guard,
@@ -187,7 +187,7 @@ pub(super) fn base(
         meta: meta.into(),
         scrub,
         row_count: row_count.into(),
-        tally: tally.into(),
+        kept_size: kept_size.into(),
         used_files: used_files.into(),
         files,
         fs,
@@ -246,11 +246,11 @@ pub(super) fn beside(
     path: &Path,
     cache_bytes: usize,
     verdict: Arc<CorruptionVerdict>,
-) -> Result<(BaseReader, Backend), Error> {
+) -> Result<(DbReader, Backend), Error> {
     let file = file_of_redb(fs, path, OpenMode::Read)?;
     let guard = guard(path, verdict);
     let (database, backend) = database_beside(file, path, cache_bytes, Some(&guard))?;
-    let reader = BaseReader::new(&database, &ValueFiles::beside(fs, path))?;
+    let reader = DbReader::new(&database, &ValueFiles::beside(fs, path))?;
     Ok((reader, backend))
 }
 
@@ -262,8 +262,8 @@ fn closed_database(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Arc<ReadOnly
     Ok(database)
 }
 
-fn closed_reader(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<BaseReader, Error> {
-    BaseReader::new(&closed_database(fs, path)?, &ValueFiles::beside(fs, path))
+fn closed_reader(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<DbReader, Error> {
+    DbReader::new(&closed_database(fs, path)?, &ValueFiles::beside(fs, path))
 }
 
 /// Opens the database in `file` read-only. Also returns the backend, which counts the bytes read.
@@ -283,23 +283,23 @@ pub(super) fn database_beside(
     Ok((Arc::new(database), backend))
 }
 
-/// The WAL position and digest of a base that no process has open. Errors: `Corrupt`, `Io`.
+/// The WAL position and digest of a database file that no process has open. Errors: `Corrupt`, `Io`.
 pub(crate) fn reached(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Held, Error> {
     let Applied { position, digest, .. } = closed_reader(fs, path)?.applied();
     Ok(Held { position, digest })
 }
 
-/// Pins the segments that a base points into. No process may have it open. Errors: `Corrupt`, `Io`.
+/// Pins the segments that a database file points into. No process may have it open. Errors: `Corrupt`, `Io`.
 pub(crate) fn pin_value_files(fs: &Arc<dyn FileSystem>, path: &Path, files: &Arc<ValueFiles>) -> Result<(), Error> {
-    BaseReader::new(&closed_database(fs, path)?, files).map(drop)
+    DbReader::new(&closed_database(fs, path)?, files).map(drop)
 }
 
-/// The format of a base that no process has open. Errors: `Corrupt`, `Io`.
+/// The format of a database file that no process has open. Errors: `Corrupt`, `Io`.
 pub(crate) fn stored_format(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<u32, Error> {
     Ok(closed_reader(fs, path)?.stored_format()?.number)
 }
 
-/// The features of a base that no process has open. Errors: `Corrupt`; `Io`, also for an unknown feature.
+/// The features of a database file that no process has open. Errors: `Corrupt`; `Io`, also for an unknown feature.
 pub(super) fn stored_features(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Features, Error> {
     Ok(read_only(fs, path, 1 << 20)?.meta.all_features())
 }
@@ -314,7 +314,7 @@ pub(crate) fn has_newer_format(fs: &Arc<dyn FileSystem>, path: &Path) -> bool {
     read().is_ok_and(|format| format.features("reading").is_err())
 }
 
-impl BaseReader {
+impl DbReader {
     /// Reads only the rows of `meta` that announce features. Errors: `Corrupt`, `Io`.
     pub(super) fn stored_format(&self) -> Result<StoredFormat, Error> {
         StoredFormat::read(&self.txn.open_table(tables::META).in_table("meta")?)

@@ -6,10 +6,10 @@
 //! The scrub walks each table in key order and sums the rows that it has passed. A commit that changes a passed row
 //! updates this sum as well as the sum in `meta`. At the end of a table the two are equal unless a row vanished or
 //! appeared on disk, even though the walk spanned many commits. Fingerprints of the versions in `index` and in
-//! `history` are summed in the same way, and compared after both tables.
+//! `changes` are summed in the same way, and compared after both tables.
 //!
-//! A defragmented base has the same rows, so a scrub continues there from the same key. Only the pointers into the WAL
-//! have become values, so a walk of `history` that may have passed some begins again.
+//! A defragmented the database file has the same rows, so a scrub continues there from the same key. Only the pointers
+//! into the WAL have become values, so a walk of `changes` that may have passed some begins again.
 //!
 //! The scrub also looks up each row by its key, checks the chunks of long values, and checks the values in the WAL
 //! against the checksums in their rows. Its findings enter the verdict on the file; a whole scrub without one ends it.
@@ -27,10 +27,10 @@ use crate::db::read::scan::ScannedRows;
 use crate::db::schema::chunk_check::ChunkCheck;
 use crate::db::schema::kept_index;
 use crate::db::schema::layout;
-use crate::db::schema::layout::{HistoryValue, Indexed, Quoted, Stored, VersionAt};
+use crate::db::schema::layout::{ChangeValue, Indexed, Quoted, Stored, VersionAt};
 use crate::db::schema::tables::{Sum, TableId};
 use crate::db::schema::transaction::RowObserver;
-use crate::db::{Base, BaseReader, Totals, Version};
+use crate::db::{Db, DbReader, Totals, Version};
 use crate::locks::lock;
 use crate::model::error::Error;
 use crate::model::types::{LeaseId, RevisionPair};
@@ -64,7 +64,7 @@ pub(super) struct Scrub {
     behind: Vec<u8>,
     /// Per table, the current sum of the rows already passed.
     passed: [Sum; TableId::ALL.len()],
-    /// The summed fingerprints of the passed rows of `index` and of `history`.
+    /// The summed fingerprints of the passed rows of `index` and of `changes`.
     versions: [u64; 2],
     /// Rows of each table that do not match their checksum.
     altered: [u64; TableId::ALL.len()],
@@ -93,7 +93,7 @@ impl Scrub {
     }
 
     /// Checks the next rows. Errors: `Corrupt` if a read could give a wrong answer; `Io`.
-    fn step(&mut self, reader: &BaseReader, bytes_max: usize) -> Result<Scrubbed, Error> {
+    fn step(&mut self, reader: &DbReader, bytes_max: usize) -> Result<Scrubbed, Error> {
         let mut did = Scrubbed::default();
         let Some(table) = reader.meta.sums.tables().nth(self.table) else {
             return Ok(Scrubbed { done: true, ..did });
@@ -128,7 +128,7 @@ impl Scrub {
                 did.damage.push(error);
                 self.altered.iter_mut().skip(table as usize).take(1).for_each(|altered| *altered += 1);
             }
-            if table == TableId::History {
+            if table == TableId::Changes {
                 chain.pass(key, row)?;
                 if let Some(value) = layout::pointer(key, row) {
                     did.damage.extend(value_reader.read(value).err().map(|error| of_version(error, key, row)));
@@ -143,7 +143,7 @@ impl Scrub {
         })?;
         chain.end()?;
         if more
-            && table == TableId::History
+            && table == TableId::Changes
             && let Ok((at, _)) = layout::read_revision_key(&self.behind)
         {
             // A relocation may give the last version chunks. They count as passed.
@@ -158,9 +158,9 @@ impl Scrub {
         Ok(did)
     }
 
-    /// Forgets the rows of `history` that were passed, if that table is being walked.
+    /// Forgets the rows of `changes` that were passed, if that table is being walked.
     fn restart_history(&mut self) {
-        const HISTORY: usize = TableId::History as usize;
+        const HISTORY: usize = TableId::Changes as usize;
         if self.table == HISTORY {
             self.behind.clear();
             self.passed[HISTORY] = Sum::default();
@@ -175,7 +175,7 @@ impl Scrub {
     }
 
     /// At the end of a table, compares the sum of the passed rows with the sum in `meta`.
-    fn check_end(&self, reader: &BaseReader, table: TableId) -> Result<(), Error> {
+    fn check_end(&self, reader: &DbReader, table: TableId) -> Result<(), Error> {
         let altered = |table: TableId| self.altered.get(table as usize).is_some_and(|altered| *altered > 0);
         let found = self.passed.get(table as usize).copied().unwrap_or_default();
         let expected = reader.meta.sums.of(table);
@@ -183,8 +183,8 @@ impl Scrub {
             let location = locate(reader, table)?;
             return Err(Error::corrupt(table.name(), format!("it has {found} instead of {expected}: {location}")));
         }
-        let [index, history] = self.versions;
-        if table == TableId::History && index != history && !altered(TableId::Index) && !altered(TableId::History) {
+        let [index, changes] = self.versions;
+        if table == TableId::Changes && index != changes && !altered(TableId::Index) && !altered(TableId::Changes) {
             let location = locate(reader, TableId::Index)?;
             return Err(Error::corrupt("history", format!("it disagrees with index: {location}")));
         }
@@ -194,7 +194,7 @@ impl Scrub {
 
 /// Names the key and the revision of a value that cannot be read from the WAL.
 fn of_version(error: Error, key: &[u8], row: &[u8]) -> Error {
-    match (error, layout::read_history_key(key), layout::read_history_row(key, row)) {
+    match (error, layout::read_change_key(key), layout::read_change_row(key, row)) {
         (Error::Corrupt { place, reason }, Ok(at), Ok(row)) => {
             Error::corrupt(place, format!("{reason} (key {}, revision {})", Quoted(row.key), at.main))
         }
@@ -204,7 +204,7 @@ fn of_version(error: Error, key: &[u8], row: &[u8]) -> Error {
 
 /// Checks a row's checksum and, where possible, its contents.
 fn check_row(
-    reader: &BaseReader,
+    reader: &DbReader,
     leases: &scan::ScannedRows,
     table: TableId,
     key: &[u8],
@@ -215,12 +215,12 @@ fn check_row(
             layout::split_index_key(key)?;
             layout::versions_of(key, row).map(drop)
         }
-        TableId::History => {
+        TableId::Changes => {
             let (_, number) = layout::read_revision_key(key)?;
             if number > 0 {
                 layout::read_chunk(key, row).map(drop)
             } else {
-                layout::read_history_row(key, row).map(drop)
+                layout::read_change_row(key, row).map(drop)
             }
         }
         TableId::LeaseKeys => {
@@ -233,10 +233,10 @@ fn check_row(
 
 /// True if every read that needs this corrupt row finds it and fails. That requires an intact key; with a corrupt key
 /// the version would silently disappear.
-fn is_harmless(reader: &BaseReader, table: TableId, key: &[u8], row: &[u8]) -> bool {
+fn is_harmless(reader: &DbReader, table: TableId, key: &[u8], row: &[u8]) -> bool {
     match table {
         // A history row is found through `index`, by a scan, or as the next chunk. None of these skips it.
-        TableId::History => layout::read_revision_key(key).is_ok(),
+        TableId::Changes => layout::read_revision_key(key).is_ok(),
         TableId::Index => has_only_a_wrong_value(table, key, row) || names_its_version(reader, key).unwrap_or(false),
         TableId::LeaseKeys => has_only_a_wrong_value(table, key, row),
         _ => false,
@@ -248,18 +248,18 @@ fn has_only_a_wrong_value(table: TableId, key: &[u8], row: &[u8]) -> bool {
     *corrected != *row && layout::unseal(table.name(), key, &corrected).is_ok()
 }
 
-fn names_its_version(reader: &BaseReader, key: &[u8]) -> Result<bool, Error> {
+fn names_its_version(reader: &DbReader, key: &[u8]) -> Result<bool, Error> {
     let (prefix, at) = layout::split_index_key(key)?;
-    let row_key = layout::history_key(at);
-    let Some(row) = reader.history.get(row_key.as_slice()).in_table("history")? else { return Ok(false) };
-    Ok(layout::read_history_row(&row_key, row.value())?.key == layout::unescape(prefix)?)
+    let row_key = layout::change_key(at);
+    let Some(row) = reader.changes.get(row_key.as_slice()).in_table("history")? else { return Ok(false) };
+    Ok(layout::read_change_row(&row_key, row.value())?.key == layout::unescape(prefix)?)
 }
 
 /// Identifies a missing row by its counterpart in the other table. After `LOCATE_ROWS` rows it names the whole table.
-fn locate(reader: &BaseReader, table: TableId) -> Result<String, Error> {
+fn locate(reader: &DbReader, table: TableId) -> Result<String, Error> {
     let other = match table {
-        TableId::Index => TableId::History,
-        TableId::History => TableId::Index,
+        TableId::Index => TableId::Changes,
+        TableId::Changes => TableId::Index,
         _ => return Ok("a row is missing, or is one too many".to_owned()),
     };
     let mut rows_checked = 0;
@@ -271,8 +271,8 @@ fn locate(reader: &BaseReader, table: TableId) -> Result<String, Error> {
         }
         missing = match table {
             TableId::Index => {
-                let user_key = layout::read_history_row(key, row)?.key;
-                let at = layout::read_history_key(key)?;
+                let user_key = layout::read_change_row(key, row)?.key;
+                let at = layout::read_change_key(key)?;
                 let there = reader.indexed(user_key, at, |_| Ok(()));
                 there.err().map(|_| layout::index_key(&layout::key_prefix(user_key), at))
             }
@@ -293,18 +293,18 @@ fn locate(reader: &BaseReader, table: TableId) -> Result<String, Error> {
     })
 }
 
-/// The first of these versions that `history` does not have.
-fn missing_of(reader: &BaseReader, versions: &[VersionAt]) -> Result<Option<Vec<u8>>, Error> {
+/// The first of these versions that `changes` does not have.
+fn missing_of(reader: &DbReader, versions: &[VersionAt]) -> Result<Option<Vec<u8>>, Error> {
     for (at, _) in versions {
-        let row_key = layout::history_key(*at);
-        if reader.history.get(row_key.as_slice()).in_table("history")?.is_none() {
+        let row_key = layout::change_key(*at);
+        if reader.changes.get(row_key.as_slice()).in_table("history")?.is_none() {
             return Ok(Some(row_key.to_vec()));
         }
     }
     Ok(None)
 }
 
-/// The sum of the hashes of a row's versions. A version has the same hash in `index` and `history`.
+/// The sum of the hashes of a row's versions. A version has the same hash in `index` and `changes`.
 fn fingerprint(table: TableId, key: &[u8], row: &[u8]) -> u64 {
     // A corrupt row adds nothing; `altered` counts it.
     versions_of(table, key, row).unwrap_or_default()
@@ -319,7 +319,7 @@ fn versions_of(table: TableId, key: &[u8], row: &[u8]) -> Result<u64, Error> {
             let kind = match version {
                 Indexed::Tombstone => (0, 0),
                 Indexed::Put { value: Stored::Inline(_), .. } => (1, 0),
-                Indexed::Put { value: Stored::History(len), .. } => (2, len),
+                Indexed::Put { value: Stored::InChanges(len), .. } => (2, len),
             };
             sum = sum.wrapping_add(mixed(prefix, at, kind));
         }
@@ -328,10 +328,10 @@ fn versions_of(table: TableId, key: &[u8], row: &[u8]) -> Result<u64, Error> {
     if table.is_chunk(key) {
         return Ok(0);
     }
-    let at = layout::read_history_key(key)?;
-    let row = layout::read_history_row(key, row)?;
+    let at = layout::read_change_key(key)?;
+    let row = layout::read_change_row(key, row)?;
     let kind = match (row.value, row.value.len()) {
-        (HistoryValue::Tombstone, _) => (0, 0),
+        (ChangeValue::Tombstone, _) => (0, 0),
         (_, None) => (1, 0),
         (_, Some(len)) => (2, len),
     };
@@ -349,7 +349,7 @@ fn mixed(prefix: &[u8], at: RevisionPair, (kind, len): (u64, u64)) -> u64 {
     u64::from_be_bytes(short)
 }
 
-impl Base {
+impl Db {
     /// Scrubs about `bytes_max` of rows, starting a new scrub if none is running. No commit may run meanwhile.
     ///
     /// Errors: `Corrupt` for more than altered rows; `Io`. After an error the next step starts a new scrub.
@@ -405,8 +405,8 @@ impl Base {
         Ok(Scrubbed { bytes_read: did.bytes_read + backend.bytes_read(), ..did })
     }
 
-    /// Continues the scrub of `old`, which this base replaces.
-    pub(super) fn take_over_scrub(&self, old: &Base) {
+    /// Continues the scrub of `old`, which this database file replaces.
+    pub(super) fn take_over_scrub(&self, old: &Db) {
         let mut state = lock(&old.scrub).take();
         if let Some(scrub) = state.as_mut().filter(|_| !old.used_files().is_empty()) {
             scrub.get_mut().restart_history();
@@ -421,7 +421,7 @@ impl Base {
 /// The running scrub, if any. Commits update its sums.
 pub(super) type ScrubState = Option<RefCell<Scrub>>;
 
-impl BaseReader {
+impl DbReader {
     /// Scrubs everything, decodes the encoded values, and compares the totals. Cost: the whole file up to three
     /// times, and one lookup per row. Errors: `Corrupt`, `Io`.
     pub(crate) fn verify(&self) -> Result<(), Error> {

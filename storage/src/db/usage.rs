@@ -7,7 +7,7 @@ use crate::db::file::errors::InTable;
 use crate::db::schema::layout;
 use crate::db::schema::row_count::RowCount;
 use crate::db::schema::tables::{META, TableId};
-use crate::db::{Base, BaseReader};
+use crate::db::{Db, DbReader};
 use crate::memtable::cost::{self, split_bytes};
 use crate::model::error::Error;
 
@@ -15,17 +15,17 @@ use crate::model::error::Error;
 pub(super) const PAGE_BYTES: u64 = cost::PAGE_BYTES as u64;
 /// redb's own tables, and ours while they are empty.
 const EMPTY_BYTES: u64 = 64 << 10;
-/// The overhead per version: numbers and checksum in `history`, and a few bytes in `index`.
+/// The overhead per version: numbers and checksum in `changes`, and a few bytes in `index`.
 pub(super) const VERSION_BYTES: u64 = 40;
 /// Tables without revisions.
 pub(super) const SMALL: [TableId; 6] =
     [TableId::Leases, TableId::LeaseKeys, TableId::Alarms, TableId::Writers, TableId::Marks, TableId::Access];
 
-impl Base {
+impl Db {
     /// The size of the data in a defragmented file. Values in the WAL count as the pages that they would take.
     pub(crate) fn in_use_bytes(&self) -> u64 {
-        let in_log = split_bytes(self.used_files().value_bytes());
-        EMPTY_BYTES + self.row_count().page_bytes + in_log
+        let in_wal = split_bytes(self.used_files().value_bytes());
+        EMPTY_BYTES + self.row_count().page_bytes + in_wal
     }
 
     /// The bytes that deleting every key would add until the deletions are swept.
@@ -39,7 +39,7 @@ impl Base {
     }
 }
 
-impl BaseReader {
+impl DbReader {
     /// The stored count of the rows. A file that an earlier release wrote last is counted anew. Errors: `Io`,
     /// `Corrupt`.
     pub(super) fn stored_row_count(&self, backend: &Backend) -> Result<RowCount, Error> {
@@ -88,12 +88,12 @@ const LEAVES_PER_BRANCH: u64 = 8;
 pub(crate) const COMMIT_BYTES: u64 = 1 << 20;
 
 /// The most bytes that a flush of this many changes and bytes writes, if it drops no version.
-pub(crate) fn worst_part_bytes(changes: usize, bytes: usize) -> u64 {
+pub(crate) fn worst_memtable_bytes(changes: usize, bytes: usize) -> u64 {
     scattered_bytes(changes, u64::MAX).saturating_add(2 * bytes as u64)
 }
 
 /// The most disk space that a sweep step needs. Each visit may change three pages: one of `index`, and the first and
-/// last page of a version in `history`. The pages between those two contain no other rows.
+/// last page of a version in `changes`. The pages between those two contain no other rows.
 pub(super) fn worst_sweep_bytes(rows: usize, in_use: u64) -> u64 {
     scattered_bytes(3 * rows, in_use)
 }

@@ -13,16 +13,16 @@ use super::listing::{
     beginning, file_in, is_lock_or_guard, list_names, names, obstacle, remains_of_store, stored_data, trace_of_data,
 };
 use super::member_folder::add_guards;
-use super::names::{self as renaming, log_folder};
+use super::names::{self as renaming, wal_folder};
 use super::refusal::Refusal;
 use super::state::Contents;
-use super::write_lock::{LogLocks, lock_for_writes};
+use super::write_lock::{WalLocks, lock_for_writes};
 use crate::fs::{FileSystem, HeldLock, OpenMode, Repairs};
 use crate::locks::lock;
 use crate::model::env::Entropy;
 use crate::model::error::Error;
 use crate::model::types::MemberId;
-use crate::wal::{LocalLog, Log, LogEnd, Naming};
+use crate::wal::{LocalWal, Naming, Wal, WalEnd};
 
 /// A data directory that this process has locked.
 #[derive(Debug)]
@@ -30,12 +30,12 @@ pub(crate) struct Directory {
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
     /// The folder of a single node's WAL.
-    log_folder: PathBuf,
+    wal_folder: PathBuf,
     pub(crate) identity: Identity,
     /// The directory still has to be filled and completed.
     pub(crate) fresh: bool,
     /// Dropped before `lock`. A reader has none.
-    log_locks: LogLocks,
+    wal_locks: WalLocks,
     lock: Option<Box<dyn HeldLock>>,
     /// The changes that wait for `accept`.
     repairs: Mutex<Vec<Arc<Repairs>>>,
@@ -84,7 +84,7 @@ impl Directory {
         admit(fs.as_ref(), path, unfinished)?;
         fs.create_dir(path).map_err(|error| Error::io(format!("create {}", path.display()), &error))?;
         let deed = if unfinished == FILLING { FILLED } else { OPENED };
-        let (lock, log_locks) = lock_for_writes(fs.as_ref(), path, &lock_note(fs.as_ref(), path, deed))?;
+        let (lock, wal_locks) = lock_for_writes(fs.as_ref(), path, &lock_note(fs.as_ref(), path, deed))?;
         // Look again: another process may have filled the directory, or moved its files, before the lock was taken.
         let (identity, fresh) = match admit_locked(fs.as_ref(), path, unfinished)? {
             Some((identity, COMPLETE)) => (identity, false),
@@ -93,11 +93,11 @@ impl Directory {
         };
         let directory = Directory {
             fs: fs.clone(),
-            log_folder: log_folder(fs.as_ref(), &absolute),
+            wal_folder: wal_folder(fs.as_ref(), &absolute),
             path: absolute,
             identity,
             fresh,
-            log_locks,
+            wal_locks,
             lock: Some(lock),
             repairs: Mutex::default(),
         };
@@ -122,15 +122,15 @@ impl Directory {
     pub(crate) fn lock_complete(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Directory, Error> {
         let mut directory = Directory::open_read_only(fs, path)?;
         directory.release();
-        let (lock, log_locks) = lock_for_writes(fs.as_ref(), &directory.path, &directory.lock_note())?;
+        let (lock, wal_locks) = lock_for_writes(fs.as_ref(), &directory.path, &directory.lock_note())?;
         directory.lock = Some(lock);
-        directory.log_locks = log_locks;
+        directory.wal_locks = wal_locks;
         directory.identity = complete_identity(fs, &directory.path)?;
-        directory.log_folder = log_folder(fs.as_ref(), &directory.path);
+        directory.wal_folder = wal_folder(fs.as_ref(), &directory.path);
         Ok(directory)
     }
 
-    /// The same for a salvage. If the identity is lost, the log tells its own id, and the loss is
+    /// The same for a salvage. If the identity is lost, the WAL tells its own id, and the loss is
     /// returned too. The ids of cluster and member are then 0.
     pub(crate) fn open_for_salvage(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<(Directory, Option<Error>), Error> {
         let loss = match Directory::open_read_only(fs, path) {
@@ -138,15 +138,15 @@ impl Directory {
             opened => return Ok((opened?, None)),
         };
         let path = &locate(fs.as_ref(), path);
-        let is_member = file_in(fs.as_ref(), &Entry::Raft.path(path), LocalLog::owns_file).is_some();
-        let folder = if is_member { Entry::Raft.path(path) } else { log_folder(fs.as_ref(), path) };
-        let Some(log) = LocalLog::stored_id(fs.as_ref(), &folder) else {
+        let is_member = file_in(fs.as_ref(), &Entry::Raft.path(path), LocalWal::owns_file).is_some();
+        let folder = if is_member { Entry::Raft.path(path) } else { wal_folder(fs.as_ref(), path) };
+        let Some(wal) = LocalWal::stored_id(fs.as_ref(), &folder) else {
             let advice = if is_member { "replace this member, or restore a snapshot" } else { "restore a snapshot" };
             return Err(Refusal::foreign(path, &format!("{loss}; no log can stand in for it: {advice}")).into());
         };
         let has_end_file = exists(fs.as_ref(), &end_entry(is_member).path(path));
         let naming = if has_end_file { Naming::Current } else { Naming::Former };
-        let identity = Identity { cluster: 0, member: MemberId(0), log, replicated: is_member, naming };
+        let identity = Identity { cluster: 0, member: MemberId(0), wal, replicated: is_member, naming };
         Ok((Directory::open_read_only_as(fs, path, || Ok(identity))?, Some(loss)))
     }
 
@@ -165,10 +165,10 @@ impl Directory {
         Ok(Directory {
             fs: fs.clone(),
             path: path.to_owned(),
-            log_folder: log_folder(fs.as_ref(), path),
+            wal_folder: wal_folder(fs.as_ref(), path),
             identity: identity()?,
             fresh: false,
-            log_locks: LogLocks::default(),
+            wal_locks: WalLocks::default(),
             lock,
             repairs: Mutex::default(),
         })
@@ -232,22 +232,22 @@ impl Directory {
         signed.map_err(|error| Error::io(format!("lock {}", Entry::Lock.path(&self.path).display()), &error))
     }
 
-    /// Binds the directory permanently to an external log. Errors: `LogMismatch` if it is bound to another log.
-    pub(crate) fn bind_log(&mut self, log: &dyn Log) -> Result<(), Error> {
+    /// Binds the directory permanently to an external log. Errors: `WalMismatch` if it is bound to another WAL.
+    pub(crate) fn bind_wal(&mut self, wal: &dyn Wal) -> Result<(), Error> {
         if self.fresh {
-            self.identity.log = log.id();
+            self.identity.wal = wal.id();
         }
-        if self.identity.log == log.id() {
+        if self.identity.wal == wal.id() {
             return Ok(());
         }
-        let reason = format!("{} belongs to log {}, this is log {}", self.path.display(), self.identity.log, log.id());
-        Err(Error::LogMismatch { position: log.first(), reason })
+        let reason = format!("{} belongs to log {}, this is log {}", self.path.display(), self.identity.wal, wal.id());
+        Err(Error::WalMismatch { position: wal.first(), reason })
     }
 
-    /// Marks the directory complete. From now on, a missing base or log is an error.
+    /// Marks the directory complete. From now on, a missing the database file or log is an error.
     pub(crate) fn complete(&mut self) -> Result<(), Error> {
-        // A creation or a conversion has made the folder of the log by now.
-        self.log_locks.take_missing(self.fs.as_ref(), &self.path)?;
+        // A creation or a conversion has made the folder of the WAL by now.
+        self.wal_locks.take_missing(self.fs.as_ref(), &self.path)?;
         self.keep_etcd_out_of_parent()?;
         self.sync()?;
         let path = end_entry(self.identity.replicated).path(&self.path);
@@ -261,18 +261,18 @@ impl Directory {
     fn raise_format(&mut self, fs: &Arc<dyn FileSystem>) -> std::io::Result<()> {
         let identity = Identity { naming: Naming::Current, ..self.identity };
         let end_file = end_entry(identity.replicated).path(&self.path);
-        write_atomic(fs.as_ref(), &end_file, &LogEnd::default().file_bytes(identity.log))?;
+        write_atomic(fs.as_ref(), &end_file, &WalEnd::default().file_bytes(identity.wal))?;
         write_atomic(fs.as_ref(), &Entry::Identity.path(&self.path), &encode(&identity, COMPLETE))?;
         self.identity = identity;
         Ok(())
     }
 
-    /// Gives the files their current names, before the WAL is opened. `fs` may use the ballast; if the disk is full even
-    /// so, a later start does the rest.
+    /// Gives the files their current names, before the WAL is opened. `fs` may use the ballast; if the disk is full
+    /// even so, a later start does the rest.
     pub(crate) fn take_current_names(&mut self, fs: &Arc<dyn FileSystem>) -> Result<(), Error> {
         let raised = if self.identity.naming == Naming::Former { self.raise_format(fs) } else { Ok(()) };
         let renamed = unless_full(raised.and_then(|()| renaming::take_current(self.fs.as_ref(), &self.path)));
-        self.log_folder = log_folder(self.fs.as_ref(), &self.path);
+        self.wal_folder = wal_folder(self.fs.as_ref(), &self.path);
         renamed.map_err(|error| Error::io(format!("rename the files of {}", self.path.display()), &error))
     }
 
@@ -282,7 +282,7 @@ impl Directory {
         renaming::take_former(self.fs.as_ref(), &self.path).map_err(failure)?;
 
         self.identity.naming = Naming::Former;
-        self.log_folder = Entry::FormerLog.path(&self.path);
+        self.wal_folder = Entry::FormerLog.path(&self.path);
         self.write_identity(COMPLETE)?;
 
         // The next upgrade overwrites a record that a crash leaves here.
@@ -301,8 +301,8 @@ impl Directory {
     }
 
     /// How far the WAL has reached at least. Errors: `Corrupt` if the record is lost; `Io`.
-    pub(crate) fn log_end(&self) -> Result<Option<LogEnd>, Error> {
-        self.end_file().map(|path| LogEnd::read(self.fs.as_ref(), &path, self.identity.log)).transpose()
+    pub(crate) fn wal_end(&self) -> Result<Option<WalEnd>, Error> {
+        self.end_file().map(|path| WalEnd::read(self.fs.as_ref(), &path, self.identity.wal)).transpose()
     }
 
     /// The content of the file `identity`.
@@ -320,14 +320,14 @@ impl Directory {
         &self.path
     }
 
-    /// Where base is.
-    pub(crate) fn base(&self) -> PathBuf {
-        Entry::Base.path(&self.path)
+    /// Where the database file is.
+    pub(crate) fn db(&self) -> PathBuf {
+        Entry::Db.path(&self.path)
     }
 
-    /// Where the log is.
-    pub(crate) fn log(&self) -> PathBuf {
-        if self.identity.replicated { self.records() } else { self.log_folder.clone() }
+    /// Where the WAL is.
+    pub(crate) fn wal(&self) -> PathBuf {
+        if self.identity.replicated { self.records() } else { self.wal_folder.clone() }
     }
 
     /// Where the log of a member is.
@@ -335,23 +335,23 @@ impl Directory {
         Entry::Raft.path(&self.path)
     }
 
-    /// Empties the log of the other kind of directory, which a conversion has left or begun.
-    pub(crate) fn clear_unused_log(&self) -> Result<(), Error> {
-        let log = if self.identity.replicated { self.log_folder.clone() } else { self.records() };
-        // The identity that makes the log unused must be durable first.
+    /// Empties the WAL of the other kind of directory, which a conversion has left or begun.
+    pub(crate) fn clear_unused_wal(&self) -> Result<(), Error> {
+        let wal = if self.identity.replicated { self.wal_folder.clone() } else { self.records() };
+        // The identity that makes the WAL unused must be durable first.
         self.sync()?;
         self.remove_end_file(!self.identity.replicated)?;
-        self.clear_log(&log).map_err(|error| Error::io(format!("clear {}", log.display()), &error))
+        self.clear_wal(&wal).map_err(|error| Error::io(format!("clear {}", wal.display()), &error))
     }
 
-    fn clear_log(&self, log: &Path) -> std::io::Result<()> {
-        if self.fs.metadata(log)?.is_none() {
+    fn clear_wal(&self, wal: &Path) -> std::io::Result<()> {
+        if self.fs.metadata(wal)?.is_none() {
             return Ok(());
         }
-        for name in self.fs.list(log)?.iter().filter(|name| LocalLog::owns_file(name)) {
-            self.fs.remove(&log.join(name))?;
+        for name in self.fs.list(wal)?.iter().filter(|name| LocalWal::owns_file(name)) {
+            self.fs.remove(&wal.join(name))?;
         }
-        self.fs.sync_dir(log)
+        self.fs.sync_dir(wal)
     }
 
     /// Where the ballast is.
@@ -360,9 +360,9 @@ impl Directory {
     }
 
     /// Removes the copy of an unfinished defragmentation and syncs the directory. The previous process may have died
-    /// between a rename and its sync, and trimming the log relies on the renamed file.
+    /// between a rename and its sync, and trimming the WAL relies on the renamed file.
     pub(crate) fn remove_leftovers(&self) -> Result<(), Error> {
-        let path = Entry::BaseDraft.path(&self.path);
+        let path = Entry::DbDraft.path(&self.path);
         let fail = |error| Error::io(format!("remove {}", path.display()), &error);
         if self.fs.metadata(&path).map_err(fail)?.is_some() {
             self.fs.remove(&path).map_err(fail)?;
@@ -372,16 +372,16 @@ impl Directory {
 
     /// Releases the locks.
     pub(crate) fn release(&mut self) {
-        self.log_locks = LogLocks::default();
+        self.wal_locks = WalLocks::default();
         self.lock = None;
     }
 
     /// Removes the files of an unfinished creation or import.
     pub(crate) fn clear(&self) -> Result<(), Error> {
         let fail = |error| Error::io(format!("clear {}", self.path.display()), &error);
-        self.clear_log(&self.log()).map_err(fail)?;
-        if self.fs.metadata(&self.base()).map_err(fail)?.is_some() {
-            self.fs.remove(&self.base()).map_err(fail)?;
+        self.clear_wal(&self.wal()).map_err(fail)?;
+        if self.fs.metadata(&self.db()).map_err(fail)?.is_some() {
+            self.fs.remove(&self.db()).map_err(fail)?;
         }
         for run in list_names(self.fs.as_ref(), &self.path)?.iter().filter(|name| name.starts_with(SORT_FILE_PREFIX)) {
             self.fs.remove(&self.path.join(run)).map_err(fail)?;
@@ -419,7 +419,7 @@ fn lock_note(fs: &dyn FileSystem, path: &Path, deed: &str) -> String {
 }
 
 fn end_entry(of_member: bool) -> Entry {
-    if of_member { Entry::RaftEnd } else { Entry::LogEnd }
+    if of_member { Entry::RaftEnd } else { Entry::WalEnd }
 }
 
 /// Errors: `Corrupt` if the identity is corrupt, or missing beside data; `Io`.

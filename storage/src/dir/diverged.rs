@@ -63,7 +63,7 @@ impl<'a> DivergedFiles<'a> {
         }
         self.fs.sync_dir(&copied_wal)?;
 
-        for entry in [Entry::RaftEnd, Entry::Base, Entry::Identity] {
+        for entry in [Entry::RaftEnd, Entry::Db, Entry::Identity] {
             self.copy(&entry.path(self.dir), &entry.path(draft))?;
         }
         self.fs.sync_dir(draft)

@@ -17,17 +17,17 @@ pub enum Entry {
     /// The WAL of a member, and former segments that hold large values.
     Raft,
     /// The same for a single node.
-    Log,
+    Wal,
     /// Its name up to 0.5.0, which a link or a mount point keeps.
     FormerLog,
     /// How far the WAL of a member has reached.
     RaftEnd,
     /// The same for a single node.
-    LogEnd,
+    WalEnd,
     /// The database file.
-    Base,
+    Db,
     /// Its successor while that is written. A start removes it.
-    BaseDraft,
+    DbDraft,
     /// The database file was found corrupt, so a start checks all of it.
     Corrupt,
     /// The last entry of etcd's log that the members have taken over.
@@ -131,12 +131,12 @@ static TABLE: [Row; 38] = {
     [
         //                                             hand-back, replacement, nesting, restore
         row(Entry::Raft,            "raft",            Moves, Moves, Moves, Blocks),
-        row(Entry::Log,             "segments",        Moves, Moves, Moves, Blocks),
+        row(Entry::Wal,             "segments",        Moves, Moves, Moves, Blocks),
         row(Entry::FormerLog,       "log",             Moves, Moves, Moves, Blocks),
         row(Entry::RaftEnd,         "raft.end",        Moves, Moves, Moves, Blocks),
-        row(Entry::LogEnd,          "segments.end",    Moves, Moves, Moves, Blocks),
-        row(Entry::Base,            "base.redb",       Moves, Moves, Moves, Blocks),
-        row(Entry::BaseDraft,       "base.new",        Moves, Moves, Moves, Blocks),
+        row(Entry::WalEnd,          "segments.end",    Moves, Moves, Moves, Blocks),
+        row(Entry::Db,            "base.redb",       Moves, Moves, Moves, Blocks),
+        row(Entry::DbDraft,       "base.new",        Moves, Moves, Moves, Blocks),
         row(Entry::Corrupt,         "corrupt",         Moves, Moves, Moves, Blocks),
         row(Entry::Adopted,         "adopted",         Moves, Moves, Moves, Blocks),
         row(Entry::Forced,          "forced",          Moves, Moves, Moves, Blocks),

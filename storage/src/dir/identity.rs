@@ -4,7 +4,8 @@
 //! offset  size  identity
 //!      0     8  magic "STERNPST"
 //!      8     4  format, little-endian as every number here
-//!     12     4  state: 1 while the directory is being created, 3 while it is being filled from elsewhere, 2 once it is complete
+//!     12     4  state: 1 while the directory is being created, 3 while it is being filled from elsewhere, 2 once it is
+//!     complete
 //!     16     8  cluster id
 //!     24     8  member id
 //!     32     8  log id
@@ -18,7 +19,7 @@ use super::refusal::Refusal;
 use crate::fs::{FileSystem, OpenMode};
 use crate::model::env::Entropy;
 use crate::model::error::Error;
-use crate::model::types::{LogId, MemberId};
+use crate::model::types::{MemberId, WalId};
 use crate::wal::Naming;
 
 /// The newest format. Those of a member are even: served alone, its directory would diverge from its cluster.
@@ -35,7 +36,7 @@ pub(super) const FILLING: u32 = 3;
 pub(crate) struct Identity {
     pub(crate) cluster: u64,
     pub(crate) member: MemberId,
-    pub(crate) log: LogId,
+    pub(crate) wal: WalId,
     /// True for a member of a cluster.
     pub(crate) replicated: bool,
     pub(crate) naming: Naming,
@@ -76,7 +77,7 @@ pub(super) fn encode(identity: &Identity, state: u32) -> Vec<u8> {
     bytes.extend_from_slice(&state.to_le_bytes());
     bytes.extend_from_slice(&identity.cluster.to_le_bytes());
     bytes.extend_from_slice(&identity.member.0.to_le_bytes());
-    bytes.extend_from_slice(&identity.log.0.to_le_bytes());
+    bytes.extend_from_slice(&identity.wal.0.to_le_bytes());
     bytes.extend_from_slice(&crc32fast::hash(&bytes).to_le_bytes());
     bytes
 }
@@ -100,14 +101,14 @@ fn decode(bytes: &[u8], file: &Path) -> Result<(Identity, u32), Refusal> {
     let sum = bytes.get(..IDENTITY_LEN - 4).map(crc32fast::hash);
     let fields = (number(12), long(16), long(24), long(32));
     match fields {
-        (Some(state @ (CREATING | COMPLETE | FILLING)), Some(cluster), Some(member), Some(log))
+        (Some(state @ (CREATING | COMPLETE | FILLING)), Some(cluster), Some(member), Some(wal))
             if sum == number(40) =>
         {
             Ok((
                 Identity {
                     cluster,
                     member: MemberId(member),
-                    log: LogId(log),
+                    wal: WalId(wal),
                     replicated: format.is_multiple_of(2),
                     naming: if format <= 2 { Naming::Former } else { Naming::Current },
                 },
@@ -128,7 +129,7 @@ pub(super) fn random_id(entropy: &dyn Entropy) -> Identity {
     Identity {
         cluster: number(),
         member: MemberId(number()),
-        log: LogId(number()),
+        wal: WalId(number()),
         replicated: false,
         naming: Naming::Current,
     }
@@ -142,7 +143,7 @@ mod tests {
         Identity {
             cluster: 0x0102,
             member: MemberId(0x0304),
-            log: LogId(0x0506),
+            wal: WalId(0x0506),
             replicated: false,
             naming: Naming::Current,
         }

@@ -44,7 +44,7 @@ pub fn locate(fs: &dyn FileSystem, dir: &Path) -> PathBuf {
     let has_trace = || traces(fs, &folder).next().is_some();
     let is_nested = is_folder(fs, &folder)
         && !exists(fs, &Entry::Identity.path(dir))
-        && (may_contain_our_data(fs, &folder) || has_trace() && !exists(fs, &Entry::Base.path(dir)));
+        && (may_contain_our_data(fs, &folder) || has_trace() && !exists(fs, &Entry::Db.path(dir)));
     if is_nested { folder } else { dir.to_owned() }
 }
 
@@ -55,7 +55,7 @@ pub(super) fn locate_whole(fs: &dyn FileSystem, dir: &Path) -> Result<PathBuf, R
 
     let reason = if fs.is_symlink(&folder) && !exists(fs, &folder) {
         "member is a symbolic link without a target; mount its volume, or remove the link"
-    } else if store == dir && exists(fs, &Entry::Base.path(&folder)) {
+    } else if store == dir && exists(fs, &Entry::Db.path(&folder)) {
         "it holds two stores, one in member/ and one beside it; move that folder away, or all other files"
     } else if exists(fs, &Entry::MovingIdentity.path(&store)) {
         "the move of its files into member/ was interrupted; start the server once, which completes it"

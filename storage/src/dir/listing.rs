@@ -12,7 +12,7 @@ use super::refusal::Refusal;
 use crate::fs::{FileSystem, OpenMode};
 use crate::model::error::Error;
 use crate::shell::quoted_path;
-use crate::wal::LocalLog;
+use crate::wal::LocalWal;
 
 /// The database file in the data directory of an etcd.
 pub(super) const ETCD_FILE: &str = "member/snap/db";
@@ -90,7 +90,7 @@ pub(super) fn traces(fs: &dyn FileSystem, folder: &Path) -> impl Iterator<Item =
             Entry::Lock => beginning(fs, &path).is_ok_and(|bytes| is_lock_note(&bytes)),
             Entry::EtcdMember
             | Entry::Ballast
-            | Entry::BaseDraft
+            | Entry::DbDraft
             | Entry::EtcdWalDir
             | Entry::Displaced
             | Entry::Adopted
@@ -99,7 +99,7 @@ pub(super) fn traces(fs: &dyn FileSystem, folder: &Path) -> impl Iterator<Item =
             | Entry::OwnMember
             | Entry::LostLog
             | Entry::FormerLostLog
-            | Entry::LogEnd
+            | Entry::WalEnd
             | Entry::RaftEnd
             | Entry::Terms
             | Entry::PeersChecked
@@ -153,7 +153,7 @@ pub(super) fn obstacle(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Op
     if let Some((name, store)) = OTHER_STORES.iter().find(|(name, _)| has_content(name)) {
         return Some(format!("it holds {name}, the data of {store}; choose another directory"));
     }
-    let is_store = |store: PathBuf| exists(&Entry::Identity.path(&store)) && exists(&Entry::Base.path(&store));
+    let is_store = |store: PathBuf| exists(&Entry::Identity.path(&store)) && exists(&Entry::Db.path(&store));
     // The hand-back of 0.3.0 has left a store without the guard.
     let mut inner =
         names.iter().filter(|name| numbered_entry(name) != Some(Entry::HandedBack)).map(|name| path.join(name));
@@ -193,30 +193,26 @@ fn advice_on_etcd(fs: &dyn FileSystem, path: &Path, etcd_dir: &Path) -> String {
     HandBack::ways_on(fs, path).unwrap_or_else(|| format!("{import}, and --adopt-etcd-data takes it over in place"))
 }
 
-/// The database file, or else a file of a log.
+/// The database file, or else a file of a WAL.
 pub(super) fn stored_data(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Option<String> {
-    names
-        .iter()
-        .find(|name| *name == Entry::Base.name())
-        .cloned()
-        .or_else(|| file_in_logs(fs, path, LocalLog::owns_file))
+    names.iter().find(|name| *name == Entry::Db.name()).cloned().or_else(|| file_in_logs(fs, path, LocalWal::owns_file))
 }
 
 /// A file that contains none of our data, but that a start would overwrite, remove or stumble over.
 fn reserved_name(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Option<String> {
     let is_reserved = |name: &&String| match Entry::named(name) {
-        Some(Entry::Log | Entry::FormerLog | Entry::Raft) => fs.list(&path.join(name)).is_err(),
-        Some(Entry::Ballast | Entry::BaseDraft | Entry::Outgoing) => true,
+        Some(Entry::Wal | Entry::FormerLog | Entry::Raft) => fs.list(&path.join(name)).is_err(),
+        Some(Entry::Ballast | Entry::DbDraft | Entry::Outgoing) => true,
         _ => name.starts_with(SORT_FILE_PREFIX),
     };
-    names.iter().find(is_reserved).cloned().or_else(|| file_in_logs(fs, path, LocalLog::refuses_file))
+    names.iter().find(is_reserved).cloned().or_else(|| file_in_logs(fs, path, LocalWal::refuses_file))
 }
 
 /// The first such file in the folder of a WAL, with that folder.
 fn file_in_logs(fs: &dyn FileSystem, path: &Path, is_wanted: fn(&str) -> bool) -> Option<String> {
-    [Entry::Log, Entry::FormerLog, Entry::Raft]
+    [Entry::Wal, Entry::FormerLog, Entry::Raft]
         .into_iter()
-        .find_map(|log| Some(format!("{log}/{}", file_in(fs, &log.path(path), is_wanted)?)))
+        .find_map(|wal| Some(format!("{wal}/{}", file_in(fs, &wal.path(path), is_wanted)?)))
 }
 
 pub(super) fn file_in(fs: &dyn FileSystem, folder: &Path, is_wanted: fn(&str) -> bool) -> Option<String> {

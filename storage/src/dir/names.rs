@@ -5,8 +5,8 @@
 //! current   segments/N.seg   raft/N.seg    never-vote   segments.end, raft.end    identity format 3 or 4
 //! ```
 //!
-//! Tools that clean up logs match the former names. This release reads any mixture of both, and 0.5.0 would overlook the
-//! current ones. So the identity, by which 0.5.0 refuses, changes first on the way up and last on the way down.
+//! Tools that clean up logs match the former names. This release reads any mixture of both, and 0.5.0 would overlook
+//! the current ones. So the identity, by which 0.5.0 refuses, changes first on the way up and last on the way down.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,13 +16,14 @@ use super::files::{exists, is_folder, move_entries};
 use super::listing::{LOST_AND_FOUND, file_in, is_empty_dir};
 use super::start_ban::StartBan;
 use crate::fs::FileSystem;
-use crate::wal::{LocalLog, Naming};
+use crate::wal::{LocalWal, Naming};
 
-/// The folder of a single node's WAL. It is `log/` until that is renamed, and for good if that is a link or a mount point.
-pub(super) fn log_folder(fs: &dyn FileSystem, dir: &Path) -> PathBuf {
-    let current = Entry::Log.path(dir);
+/// The folder of a single node's WAL. It is `log/` until that is renamed, and for good if that is a link or a mount
+/// point.
+pub(super) fn wal_folder(fs: &dyn FileSystem, dir: &Path) -> PathBuf {
+    let current = Entry::Wal.path(dir);
     let former = Entry::FormerLog.path(dir);
-    let has_wal = |folder: &Path| file_in(fs, folder, LocalLog::owns_file).is_some();
+    let has_wal = |folder: &Path| file_in(fs, folder, LocalWal::owns_file).is_some();
 
     let is_former = is_folder(fs, &former)
         && if has_wal(&former) { !has_wal(&current) } else { !exists(fs, &current) && is_empty_dir(fs, &former) };
@@ -32,22 +33,22 @@ pub(super) fn log_folder(fs: &dyn FileSystem, dir: &Path) -> PathBuf {
 /// Renames what still has a former name. An entry keeps that name if the disk is full.
 pub(super) fn take_current(fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
     let former = Entry::FormerLog.path(dir);
-    let current = Entry::Log.path(dir);
+    let current = Entry::Wal.path(dir);
     // The rename fails for a mount point.
-    if log_folder(fs, dir) == former && !fs.is_symlink(&former) && fs.rename(&former, &current).is_ok() {
+    if wal_folder(fs, dir) == former && !fs.is_symlink(&former) && fs.rename(&former, &current).is_ok() {
         fs.sync_dir(dir)?;
-        move_chosen(fs, &current, &former, |name| !LocalLog::owns_file(name) && name != LOST_AND_FOUND)?;
+        move_chosen(fs, &current, &former, |name| !LocalWal::owns_file(name) && name != LOST_AND_FOUND)?;
     }
 
-    for folder in [log_folder(fs, dir), Entry::Raft.path(dir)] {
-        LocalLog::rename_segments(fs, &folder, Naming::Current)?;
+    for folder in [wal_folder(fs, dir), Entry::Raft.path(dir)] {
+        LocalWal::rename_segments(fs, &folder, Naming::Current)?;
     }
     rename_note(fs, dir, Entry::FormerLostLog, Entry::LostLog)
 }
 
 /// Gives every entry its former name.
 pub(super) fn take_former(fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
-    let folder = log_folder(fs, dir);
+    let folder = wal_folder(fs, dir);
     let former = Entry::FormerLog.path(dir);
     if folder != former && is_folder(fs, &folder) {
         // The WAL moves in one step, so the operator's files in `log/` join it first.
@@ -65,7 +66,7 @@ pub(super) fn take_former(fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
     }
 
     for folder in [former, Entry::Raft.path(dir)] {
-        LocalLog::rename_segments(fs, &folder, Naming::Former)?;
+        LocalWal::rename_segments(fs, &folder, Naming::Former)?;
     }
 
     let has_diverged = StartBan::read(fs, dir).is_some_and(|ban| ban.has_diverged());

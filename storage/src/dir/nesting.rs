@@ -50,14 +50,14 @@ impl<'a> Nesting<'a> {
     pub fn run(&self) -> Result<NestingOutcome, Error> {
         let Nesting { fs, dir, folder } = self;
         let _moving = lock_for_moves(*fs, dir)?;
-        if !self.is_pending() && exists(*fs, &Entry::Base.path(folder)) {
+        if !self.is_pending() && exists(*fs, &Entry::Db.path(folder)) {
             // Another process was faster.
             return Ok(NestingOutcome::Moved);
         }
 
         // The lock follows its file.
         let has_lock_moved = self.is_pending() && exists(*fs, &Entry::Lock.path(folder));
-        let (_open, _logs) = lock_for_writes(*fs, if has_lock_moved { folder } else { dir }, LOCK_NOTE)?;
+        let (_open, _wals) = lock_for_writes(*fs, if has_lock_moved { folder } else { dir }, LOCK_NOTE)?;
 
         let failure = |error| Error::io(format!("move the files of {} into member/", dir.display()), &error);
         if let Err(error) = self.begin().and_then(|()| move_entries(*fs, dir, folder, moving_entries())) {
@@ -75,7 +75,7 @@ impl<'a> Nesting<'a> {
         let failure = |error| Error::io(format!("move the files of {} back", folder.display()), &error);
         self.check_names(folder, dir).map_err(failure)?;
 
-        let (_open, _logs) = lock_for_writes(*fs, folder, LOCK_NOTE)?;
+        let (_open, _wals) = lock_for_writes(*fs, folder, LOCK_NOTE)?;
         self.rename(&Entry::Identity.path(folder), &self.moving_identity()).and_then(|()| self.undo()).map_err(failure)
     }
 

@@ -1,6 +1,7 @@
 //! The note `never-vote`: it forbids a directory to start, and its text is the reason.
 //!
-//! 0.5.0 has two such notes. `lost-log` stops only a member, and lets `--rejoin` replace it. `displaced` stops every start.
+//! 0.5.0 has two such notes. `lost-wal` stops only a member, and lets `--rejoin` replace it. `displaced` stops every
+//! start.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -85,7 +85,8 @@ pub fn inspect_for(fs: &dyn FileSystem, dir: &Path, layout: Layout) -> DirState 
     }
 }
 
-/// True if the directory has an identity file, even one that cannot be read, our folder `member`, or an unfinished move.
+/// True if the directory has an identity file, even one that cannot be read, our folder `member`, or an unfinished
+/// move.
 pub fn is_ours(fs: &dyn FileSystem, dir: &Path) -> bool {
     exists(fs, &Entry::Identity.path(dir))
         || locate(fs, dir) != dir
@@ -96,7 +97,7 @@ pub fn is_ours(fs: &dyn FileSystem, dir: &Path) -> bool {
 /// The random id by which members know a directory; `None` if it has no identity. Errors: `Io`, `Corrupt`.
 pub fn directory_id(fs: &dyn FileSystem, dir: &Path) -> Result<Option<u64>, Error> {
     let dir = &locate(fs, dir);
-    Ok(read_identity(fs, dir, &names(fs, dir)?)?.map(|(identity, _)| identity.log.0))
+    Ok(read_identity(fs, dir, &names(fs, dir)?)?.map(|(identity, _)| identity.wal.0))
 }
 
 /// True for a complete directory whose files have the names of 0.5.0.

@@ -1,8 +1,8 @@
 //! The locks of whoever changes a data directory.
 //!
-//! A lock belongs to a file, not to its name. After `rm lock`, a second process would create another file, lock that, and
-//! write into the same WAL. So a writer also locks the folders of the logs, which nobody can delete without the logs.
-//! The data directory itself cannot serve: its lock is that of moves, which run beside other holders.
+//! A lock belongs to a file, not to its name. After `rm lock`, a second process would create another file, lock that,
+//! and write into the same WAL. So a writer also locks the folders of the logs, which nobody can delete without the
+//! logs. The data directory itself cannot serve: its lock is that of moves, which run beside other holders.
 //!
 //! Only the file guards a directory with an external log, or on a file system that locks no folders.
 
@@ -12,14 +12,14 @@ use std::path::Path;
 use super::directory::take_lock;
 use super::entries::Entry;
 use super::files::{exists, is_folder};
-use super::names::log_folder;
+use super::names::wal_folder;
 use super::refusal::Refusal;
 use crate::fs::{FileSystem, HeldLock};
 use crate::model::error::Error;
 
 /// The locks on the folders of a single node's log and of a member's. Each follows its folder through a rename.
 #[derive(Debug, Default)]
-pub(super) struct LogLocks {
+pub(super) struct WalLocks {
     single: Option<Box<dyn HeldLock>>,
     member: Option<Box<dyn HeldLock>>,
 }
@@ -29,23 +29,23 @@ pub(super) fn lock_for_writes(
     fs: &dyn FileSystem,
     dir: &Path,
     note: &str,
-) -> Result<(Box<dyn HeldLock>, LogLocks), Refusal> {
+) -> Result<(Box<dyn HeldLock>, WalLocks), Refusal> {
     // The file goes first, because it names its holder. But a holder that finds a stranger's lock on a new file gives
     // the directory up, so a refused caller must not create one.
-    let mut logs = LogLocks::default();
+    let mut wals = WalLocks::default();
     if !exists(fs, &Entry::Lock.path(dir)) {
-        logs.take_missing(fs, dir)?;
+        wals.take_missing(fs, dir)?;
     }
 
     let file = take_lock(fs, dir, note)?;
-    logs.take_missing(fs, dir)?;
-    Ok((file, logs))
+    wals.take_missing(fs, dir)?;
+    Ok((file, wals))
 }
 
-impl LogLocks {
+impl WalLocks {
     /// Locks the folders that exist and are not yet held.
     pub(super) fn take_missing(&mut self, fs: &dyn FileSystem, dir: &Path) -> Result<(), Refusal> {
-        for (held, folder) in [(&mut self.single, log_folder(fs, dir)), (&mut self.member, Entry::Raft.path(dir))] {
+        for (held, folder) in [(&mut self.single, wal_folder(fs, dir)), (&mut self.member, Entry::Raft.path(dir))] {
             if held.is_some() || !is_folder(fs, &folder) {
                 continue;
             }

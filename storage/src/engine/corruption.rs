@@ -9,36 +9,37 @@ use crate::model::error::Error;
 
 /// Handles the error that has ended the committer.
 pub(crate) fn end_after(shared: &Shared, error: Error) {
-    let base = shared.base();
-    if let Err(loss) = base.value_files().open_files().check_directory() {
+    let db = shared.db();
+    if let Err(loss) = db.value_files().open_files().check_directory() {
         return shared.fail(loss);
     }
 
     // redb answers with `Io` once a commit has met a corrupt page.
-    let cause = match (base.verdict().worst(), &error) {
+    let cause = match (db.verdict().worst(), &error) {
         (Some((Severity::Unwritable, cause)), Error::Corrupt { .. } | Error::Io { .. }) => cause,
-        (Some((Severity::Rows, _)), Error::Corrupt { .. }) => base.named(error),
+        (Some((Severity::Rows, _)), Error::Corrupt { .. }) => db.named(error),
         _ => return shared.fail(error),
     };
 
-    base.verdict().record(Severity::Unwritable, &cause);
+    db.verdict().record(Severity::Unwritable, &cause);
     if shared.sequencer.is_shared() { shared.fail(cause) } else { shared.end_writes(cause) }
 }
 
 /// Handles the error that has ended the maintenance thread, on that thread.
 pub(crate) fn end_maintenance_after(shared: &Shared, error: Error) {
-    let base = shared.base();
-    let error = base.named(error);
+    let db = shared.db();
+    let error = db.named(error);
     if matches!(error, Error::Corrupt { .. }) {
-        base.verdict().record(Severity::Unwritable, &error);
+        db.verdict().record(Severity::Unwritable, &error);
     }
 
-    if let Some(reader) = base.reader_after_corruption() {
-        shared.publish_base(|head| {
+    if let Some(reader) = db.reader_after_corruption() {
+        shared.publish_db(|head| {
             // A reader may have met the corruption after the last I/O of a flush, which has then succeeded.
-            let is_flushed = head.sources.frozen.take_if(|part| part.read().applied == reader.applied()).is_some();
-            if is_flushed || head.sources.base.applied() == reader.applied() {
-                head.set_base_reader(reader, &base);
+            let is_flushed =
+                head.sources.frozen.take_if(|memtable| memtable.read().applied == reader.applied()).is_some();
+            if is_flushed || head.sources.db.applied() == reader.applied() {
+                head.set_db_reader(reader, &db);
             }
         });
     }

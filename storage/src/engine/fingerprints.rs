@@ -21,8 +21,8 @@ const KEPT_MAX: usize = 16_384;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Fingerprint {
-    /// The digest of the log up to the position.
-    pub log: [u8; 16],
+    /// The digest of the WAL up to the position.
+    pub wal: [u8; 16],
     /// The revision.
     pub revision: Revision,
     /// The compacted revision.
@@ -60,7 +60,7 @@ impl Fingerprints {
         let before = last.map_or(0, |last| last.changes);
         let changes = changes.iter().fold(before, |sum, change| sum.wrapping_add(checksum(change).into()));
         let fingerprint = Fingerprint {
-            log: state.applied.digest.0,
+            wal: state.applied.digest.0,
             revision: state.applied.revision,
             compacted: state.applied.compacted,
             leases: state.leases_sum,
@@ -81,9 +81,9 @@ impl Fingerprints {
         Some(self.entry(upto)?.changes.wrapping_sub(self.entry(after)?.changes))
     }
 
-    /// True if the writer of a frame is known to have had another log.
+    /// True if the writer of a frame is known to have had another WAL.
     pub(crate) fn contradict(&self, header: &FrameHeader) -> bool {
-        self.at(header.applied).is_some_and(|own| Digest(own.log) != header.applied_digest)
+        self.at(header.applied).is_some_and(|own| Digest(own.wal) != header.applied_digest)
     }
 
     fn entry(&self, position: Position) -> Option<&Entry> {

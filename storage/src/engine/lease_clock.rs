@@ -80,9 +80,9 @@ struct Timer {
     promised: Duration,
     renewed_at: Position,
     renewed: CheckpointCount,
-    /// A renewal since the grant or the start is in the log, so that a start gives the full TTL.
+    /// A renewal since the grant or the start is in the WAL, so that a start gives the full TTL.
     logged: bool,
-    /// The log says that its expiry has begun, so only a new term moves the deadline.
+    /// The WAL says that its expiry has begun, so only a new term moves the deadline.
     is_final: bool,
     /// Set while an expiry is pending. Contains the keep-alives that wait for its outcome.
     expiring: Option<Vec<oneshot::Sender<ExpiryOutcome>>>,
@@ -93,7 +93,7 @@ impl LeaseClock {
         LeaseClock { pauses, inner: Mutex::default() }
     }
 
-    /// Starts the clocks of the leases that base and log contain, `last_ms` being the time of the last frame.
+    /// Starts the clocks of the leases that database file and log contain, `last_ms` being the time of the last frame.
     pub(crate) fn start(&self, leases: &BTreeMap<LeaseId, LeaseRow>, last_ms: u64, now: Duration) {
         let mut inner = self.lock();
         for (id, row) in leases {

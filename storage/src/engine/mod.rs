@@ -6,8 +6,6 @@
 //!                                                  frozen memtable ──> maintenance thread ──> database file
 //! ```
 //!
-//! The code calls the two memtables the *parts* of `recent`, and the database file `base`.
-//!
 //! | module | does |
 //! |---|---|
 //! | `queue` | keeps commands until the committer takes them, many at a time (group commit) |

@@ -1,8 +1,8 @@
 //! Tells the time that the process has run, which leaves out its pauses.
 //!
-//! In a paused virtual machine, or under SIGSTOP, renewals wait unread in the sockets while the monotonic clock goes on.
-//! So the *running time* never gets further than `BEAT_GAP_MAX` beyond the watchdog's last beat. No thread has to
-//! notice the pause first: whichever wakes up earliest finds that half a second has passed.
+//! In a paused virtual machine, or under SIGSTOP, renewals wait unread in the sockets while the monotonic clock goes
+//! on. So the *running time* never gets further than `BEAT_INTERVAL_MAX` beyond the watchdog's last beat. No thread has
+//! to notice the pause first: whichever wakes up earliest finds that half a second has passed.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use std::time::Duration;
 /// The interval between two beats.
 pub(crate) const BEAT_INTERVAL: Duration = Duration::from_millis(250);
 /// The most running time between two beats.
-const BEAT_GAP_MAX: Duration = Duration::from_millis(500);
+const BEAT_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
 /// Before the first beat, the running time is the monotonic time. All numbers are nanoseconds.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Pauses {
         }
 
         let last_beat = Duration::from_nanos(last_beat);
-        now.saturating_sub(self.paused()).clamp(last_beat, last_beat + BEAT_GAP_MAX)
+        now.saturating_sub(self.paused()).clamp(last_beat, last_beat + BEAT_INTERVAL_MAX)
     }
 
     /// The monotonic time at which the running time reaches `running`, unless another pause comes first.

@@ -16,7 +16,7 @@ use std::time::Duration;
 use compaction::history::{Demand, KeptHistoryRule, Shortfall, age_step, default_limit};
 use compaction::space::Remedy;
 
-use crate::db::{BaseReader, KeptHistory};
+use crate::db::{DbReader, KeptHistory};
 use crate::engine::history_losses::KeptHistoryLosses;
 use crate::engine::pins::{RevisionPin, RevisionPins};
 use crate::engine::space::DiskUse;
@@ -43,10 +43,10 @@ pub(crate) struct Retention {
     pub(crate) losses: KeptHistoryLosses,
 }
 
-/// What base contains as of its last commit.
+/// What the database file contains as of its last commit.
 #[derive(Debug)]
 struct StoredVersions {
-    /// The revision that base has reached.
+    /// The revision that database file has reached.
     flushed: Revision,
     swept: Revision,
     /// How far the rows of kept history have left `index`.
@@ -68,8 +68,8 @@ struct Encodings {
 }
 
 impl Encodings {
-    fn of(base: &BaseReader) -> Encodings {
-        let compression = base.compression();
+    fn of(db: &DbReader) -> Encodings {
+        let compression = db.compression();
         Encodings {
             compresses: compression.is_on,
             deltas_upto: compression.deltas_upto,
@@ -78,7 +78,7 @@ impl Encodings {
     }
 }
 
-/// A change to the policy of the kept history that is not stored in base yet.
+/// A change to the policy of the kept history that is not stored in the database file yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PolicyChange {
     Unchanged,
@@ -95,23 +95,23 @@ pub(crate) struct KeptHistoryCount {
 }
 
 impl StoredVersions {
-    fn of(base: &BaseReader) -> StoredVersions {
+    fn of(db: &DbReader) -> StoredVersions {
         StoredVersions {
-            flushed: base.applied().revision,
-            swept: base.swept(),
-            moved_upto: base.moved_upto(),
-            kept: base.kept().cloned(),
-            current_bytes: base.current_bytes(),
-            encodings: Encodings::of(base),
+            flushed: db.applied().revision,
+            swept: db.swept(),
+            moved_upto: db.moved_upto(),
+            kept: db.kept().cloned(),
+            current_bytes: db.current_bytes(),
+            encodings: Encodings::of(db),
         }
     }
 }
 
 impl Retention {
-    pub(super) fn new(base: &BaseReader, compacted: Revision) -> Retention {
+    pub(super) fn new(db: &DbReader, compacted: Revision) -> Retention {
         Retention {
             compacted,
-            stored: StoredVersions::of(base),
+            stored: StoredVersions::of(db),
             pins: RevisionPins::default(),
             policy_change: PolicyChange::Unchanged,
             aged: None,
@@ -142,7 +142,7 @@ impl Retention {
         self.droppable() < self.compacted
     }
 
-    /// True if the sweep has work. It never goes beyond the revision of base.
+    /// True if the sweep has work. It never goes beyond the revision of the database file.
     pub(crate) fn sweep_is_due(&self) -> bool {
         let upto = self.countable();
         self.visited() < upto || self.kept().is_some_and(|kept| self.swept() < kept.oldest_retained.min(upto))
@@ -165,9 +165,10 @@ impl Retention {
         self.pins.end_below(self.compacted, space_is_scarce, now);
     }
 
-    /// Updates `stored` after a commit of base. Invalidates the count if the gaps or the encodings have changed.
-    pub(super) fn set_base_reader(&mut self, base: &BaseReader) {
-        let before = std::mem::replace(&mut self.stored, StoredVersions::of(base));
+    /// Updates `stored` after a commit of the database file. Invalidates the count if the gaps or the encodings have
+    /// changed.
+    pub(super) fn set_db_reader(&mut self, db: &DbReader) {
+        let before = std::mem::replace(&mut self.stored, StoredVersions::of(db));
         let has_other_gaps = before.kept.as_ref().map(KeptHistory::gaps) != self.kept().map(KeptHistory::gaps);
         if has_other_gaps || before.encodings != self.stored.encodings {
             self.count.upto = None;
@@ -204,7 +205,7 @@ impl Retention {
         self.kept().map_or(self.swept(), |kept| kept.gaps_swept.min(self.stored.moved_upto).max(self.swept()))
     }
 
-    /// Asks for a policy to be stored, unless base has it already.
+    /// Asks for a policy to be stored, unless the database file has it already.
     pub(crate) fn ask_for(&mut self, policy: Option<HistoryPolicy>) {
         self.confirm_settings();
         if self.policy_waits() || self.kept().map(|kept| &kept.policy) != policy.as_ref() {
@@ -216,12 +217,12 @@ impl Retention {
         &self.policy_change
     }
 
-    /// True if a policy was asked for and is not in base yet.
+    /// True if a policy was asked for and is not in the database file yet.
     pub(crate) fn policy_waits(&self) -> bool {
         self.policy_change != PolicyChange::Unchanged
     }
 
-    /// Records that this change of the policy is stored in base.
+    /// Records that this change of the policy is stored in the database file.
     pub(super) fn record_stored(&mut self, change: &PolicyChange) {
         self.aged = None;
         self.count.upto = None;

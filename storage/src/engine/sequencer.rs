@@ -13,9 +13,9 @@ use crate::model::error::Error;
 use crate::model::types::{MemberId, Position};
 use crate::mvcc::apply::State;
 use crate::wal::frame::FrameHeader;
-use crate::wal::{Colleagues, Log, Standing};
+use crate::wal::{Colleagues, Standing, Wal};
 
-/// Chosen when the keyspace opens. The committer's two sides are `commit/local_log.rs` and `commit/shared_log.rs`.
+/// Chosen when the keyspace opens. The committer's two sides are `commit/local_wal.rs` and `commit/shared_log.rs`.
 #[derive(Debug)]
 pub(crate) enum Sequencer {
     /// The committer appends to a log of its own.
@@ -41,8 +41,8 @@ pub(crate) struct Agreement {
 pub(super) const LATE: Duration = Duration::from_secs(1);
 
 impl Sequencer {
-    pub(crate) fn of(log: &dyn Log) -> Sequencer {
-        let Some(colleagues) = log.colleagues() else { return Sequencer::Local };
+    pub(crate) fn of(wal: &dyn Wal) -> Sequencer {
+        let Some(colleagues) = wal.colleagues() else { return Sequencer::Local };
         Sequencer::Shared(Arc::new(Agreement {
             colleagues,
             fingerprints: Mutex::default(),

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
-use crate::db::{Base, BaseReader};
+use crate::db::{Db, DbReader};
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::maintain::requests::Requests;
 use crate::engine::maintain::test_turns::TestTurns;
@@ -23,12 +23,12 @@ use crate::engine::queue::{Queue, QueueEnd};
 use crate::engine::retention::Retention;
 use crate::engine::running_lists::RunningLists;
 use crate::engine::sequencer::Sequencer;
-use crate::engine::slow_writes::SlowWriteTally;
+use crate::engine::slow_writes::PendingSlowWrites;
 use crate::engine::space::{DataVolume, DiskUse};
 use crate::engine::wall_clock::WallClock;
 use crate::engine::watchdog::WriteTimeouts;
 use crate::locks::{CountedCondvar, lock};
-use crate::memtable::Part;
+use crate::memtable::Memtable;
 use crate::model::access::Access;
 use crate::model::env::Clock;
 use crate::model::error::Error;
@@ -43,7 +43,7 @@ use crate::mvcc::apply::time::{ClockCorrection, StoreTime};
 use crate::mvcc::apply::txn::{check_at, resolve_at};
 use crate::mvcc::read::Sources;
 use crate::mvcc::read::range::bounds;
-use crate::mvcc::read::tally::{Answer, Question, RangeCounts, Tallies};
+use crate::mvcc::read::range_count::{Answer, Question, RangeCountCache, RangeCounts};
 
 /// The published state: all data that a view needs, updated atomically under one lock.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ pub(crate) struct Published {
     pub(crate) revision: Revision,
     /// The compacted revision.
     pub(crate) compacted: Revision,
-    /// The log position of the last applied frame.
+    /// The WAL position of the last applied frame.
     pub(crate) position: Position,
     /// The chained digest of all frames up to `position`.
     pub(crate) digest: Digest,
@@ -66,7 +66,7 @@ pub(crate) struct Published {
     /// The memtables, and the reader of the database file.
     pub(crate) sources: Sources,
     /// Cached key counts of ranges at the current revision.
-    pub(crate) tallies: Tallies,
+    pub(crate) range_counts: RangeCountCache,
     /// The alarms raised.
     pub(crate) alarms: Vec<Alarm>,
     /// The alarms that an operator raised.
@@ -77,10 +77,10 @@ pub(crate) struct Published {
     pub(crate) retention: Retention,
     /// The past revisions that clients read.
     pub(crate) lists: RunningLists,
-    /// A setting for compression that is not in base yet.
+    /// A setting for compression that is not in the database file yet.
     pub(crate) compression_asked: Option<bool>,
-    /// The earlier readers of base, which views may still be using.
-    earlier_readers: Vec<Weak<BaseReader>>,
+    /// The earlier readers of the database file, which views may still be using.
+    earlier_readers: Vec<Weak<DbReader>>,
 }
 
 /// One consistent picture of the keyspace at a revision.
@@ -100,8 +100,8 @@ pub(crate) struct Shared {
     head: Mutex<Published>,
     /// The hub's thread waits here. It is signalled after each frame that leaves it events to deliver.
     published: CountedCondvar,
-    /// Signalled when the maintenance thread has work, when base has changed, and when the keyspace ends.
-    base_changed: CountedCondvar,
+    /// Signalled when the maintenance thread has work, when the database file has changed, and when the keyspace ends.
+    db_changed: CountedCondvar,
     /// The users and roles. They change under the lock of `head`. So a caller that takes a view and then reads them
     /// gets permissions that are at least as new as the view.
     pub(crate) access: watch::Sender<Arc<Access>>,
@@ -109,8 +109,9 @@ pub(crate) struct Shared {
     /// Wakes reads that wait for a position.
     applied: Notify,
     pub(crate) queue: Queue,
-    /// True if the memtables' limit follows the size of the data. `Options::recent_bytes` is then only its upper bound.
-    pub(crate) recent_follows_data: AtomicBool,
+    /// True if the memtables' limit follows the size of the data. `Options::memtable_bytes` is then only its upper
+    /// bound.
+    pub(crate) memtable_follows_data: AtomicBool,
     pub(crate) lease_clock: LeaseClock,
     pub(crate) pauses: Arc<Pauses>,
     pub(crate) write_timeouts: Arc<WriteTimeouts>,
@@ -118,8 +119,8 @@ pub(crate) struct Shared {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) wall_clock: WallClock,
     pub(crate) meters: Meters,
-    pub(crate) slow_writes: SlowWriteTally,
-    /// Requests to defragment base. Each names the position that base must have reached first.
+    pub(crate) slow_writes: PendingSlowWrites,
+    /// Requests to defragment the database file. Each names the position that database file must have reached first.
     pub(crate) defragmentations: Requests<Position, Shrunk>,
     /// The last defragmentation that the store began by itself, and its duration. It stays here until it is reported.
     pub(crate) unasked_defragmentation: Mutex<Option<(Shrunk, Duration)>>,
@@ -132,9 +133,9 @@ pub(crate) struct Shared {
     pub(crate) test_turns: TestTurns,
     /// Requests for a step of a scrub, each with the bytes to read at most.
     pub(crate) scrubs: Requests<usize, ScrubStep>,
-    /// Requests to the committer for a step of `Log::erase`.
+    /// Requests to the committer for a step of `Wal::erase`.
     pub(crate) erasures: Requests<Position, bool>,
-    base: Mutex<Arc<Base>>,
+    db: Mutex<Arc<Db>>,
     failure: OnceLock<Error>,
     /// The corruption that has ended the writes, while reads go on.
     read_only: OnceLock<Error>,
@@ -150,7 +151,7 @@ impl Shared {
         clock: Arc<dyn Clock>,
         meters: Meters,
         volume: DataVolume,
-        base: Base,
+        db: Db,
     ) -> Shared {
         let pauses = Arc::new(Pauses::default());
         volume.ballast.io.time_by({
@@ -162,12 +163,12 @@ impl Shared {
         Shared {
             head: Mutex::new(head),
             published: CountedCondvar::default(),
-            base_changed: CountedCondvar::default(),
+            db_changed: CountedCondvar::default(),
             access: watch::Sender::default(),
             sequencer,
             applied: Notify::new(),
             queue: Queue::new(options.queue_commands, options.queue_bytes),
-            recent_follows_data: AtomicBool::new(false),
+            memtable_follows_data: AtomicBool::new(false),
             lease_clock: LeaseClock::new(Arc::clone(&pauses)),
             pauses,
             write_timeouts: Arc::new(WriteTimeouts::new(Arc::clone(&clock))),
@@ -175,7 +176,7 @@ impl Shared {
             wall_clock: WallClock::new(Arc::clone(&clock)),
             clock,
             meters,
-            slow_writes: SlowWriteTally::default(),
+            slow_writes: PendingSlowWrites::default(),
             defragmentations: Requests::default(),
             unasked_defragmentation: Mutex::default(),
             refusals: AtomicUsize::new(0),
@@ -184,7 +185,7 @@ impl Shared {
             test_turns: TestTurns::new(options.tuning.by_turns),
             scrubs: Requests::default(),
             erasures: Requests::default(),
-            base: Mutex::new(Arc::new(base)),
+            db: Mutex::new(Arc::new(db)),
             failure: OnceLock::new(),
             read_only: OnceLock::new(),
             failed: Notify::new(),
@@ -208,7 +209,7 @@ impl Shared {
 
         self.applied.notify_waiters();
         if compacts {
-            self.base_changed.notify_all();
+            self.db_changed.notify_all();
         }
     }
 
@@ -243,28 +244,29 @@ impl Shared {
     /// Caches the key count that a reader found, if the cache had asked this reader to count.
     pub(crate) fn settle(&self, question: &Question, counted: Option<i64>) {
         if let Answer::Count(ticket) = question.answer {
-            self.published().tallies.settle(&question.start, question.end.as_ref(), ticket, counted);
+            self.published().range_counts.settle(&question.start, question.end.as_ref(), ticket, counted);
         }
     }
 
     /// The current database file. A defragmentation replaces it.
-    pub(crate) fn base(&self) -> Arc<Base> {
-        lock(&self.base).clone()
+    pub(crate) fn db(&self) -> Arc<Db> {
+        lock(&self.db).clone()
     }
 
-    /// Replaces base with a copy at the same position. New views read the copy; existing views keep the old base.
-    pub(crate) fn replace_base(&self, copy: Base, reader: Arc<BaseReader>) {
+    /// Replaces the database file with a copy at the same position. New views read the copy; existing views keep the
+    /// old database file.
+    pub(crate) fn replace_db(&self, copy: Db, reader: Arc<DbReader>) {
         let copy = Arc::new(copy);
         let old = {
             let mut head = self.published();
-            head.set_base_reader(reader, &copy);
-            std::mem::replace(&mut *lock(&self.base), copy)
+            head.set_db_reader(reader, &copy);
+            std::mem::replace(&mut *lock(&self.db), copy)
         };
         old.refuse_changes();
         if self.failure().is_some() {
-            self.base().refuse_changes();
+            self.db().refuse_changes();
         }
-        self.base_changed.notify_all();
+        self.db_changed.notify_all();
     }
 
     /// Lets the hub deliver the published changes.
@@ -274,7 +276,7 @@ impl Shared {
 
     /// Wakes the maintenance thread, which checks for work and measures the free space.
     pub(crate) fn wake_maintenance(&self) {
-        self.base_changed.notify_all();
+        self.db_changed.notify_all();
     }
 
     /// Publishes users and roles if they changed.
@@ -284,10 +286,10 @@ impl Shared {
         }
     }
 
-    /// Publishes a change to the parts or to base.
-    pub(crate) fn publish_base(&self, change: impl FnOnce(&mut Published)) {
+    /// Publishes a change to the memtables or to the database file.
+    pub(crate) fn publish_db(&self, change: impl FnOnce(&mut Published)) {
         change(&mut self.published());
-        self.base_changed.notify_all();
+        self.db_changed.notify_all();
     }
 
     /// Waits until `done` returns `Some`, checking after every `wake_hub`.
@@ -295,13 +297,13 @@ impl Shared {
         self.wait(&self.published, done)
     }
 
-    /// Waits until `done` returns `Some`, checking after every change to the parts or to base.
-    pub(crate) fn wait_for_base<T>(&self, done: impl FnMut(&Published) -> Option<T>) -> T {
-        self.wait(&self.base_changed, done)
+    /// Waits until `done` returns `Some`, checking after every change to the memtables or to the database file.
+    pub(crate) fn wait_for_db<T>(&self, done: impl FnMut(&Published) -> Option<T>) -> T {
+        self.wait(&self.db_changed, done)
     }
 
-    /// Like `wait_for_base`, but waits for one change only, and at most for `timeout`.
-    pub(crate) fn wait_for_base_at_most<T>(
+    /// Like `wait_for_db`, but waits for one change only, and at most for `timeout`.
+    pub(crate) fn wait_for_db_at_most<T>(
         &self,
         timeout: Duration,
         mut done: impl FnMut(&Published) -> Option<T>,
@@ -310,7 +312,7 @@ impl Shared {
         if let Some(result) = done(&head) {
             return Some(result);
         }
-        let head = self.base_changed.wait(head, Some(timeout));
+        let head = self.db_changed.wait(head, Some(timeout));
         done(&head)
     }
 
@@ -328,10 +330,10 @@ impl Shared {
     pub(crate) fn rest(&self, timeout: Duration) {
         let head = self.published();
         let busy = |head: &mut Published| head.sources.frozen.is_none() && self.over().is_none();
-        drop(self.base_changed.wait_while(head, Some(timeout), busy));
+        drop(self.db_changed.wait_while(head, Some(timeout), busy));
     }
 
-    /// Asks for a flush of everything that is published. Returns the position that base will reach.
+    /// Asks for a flush of everything that is published. Returns the position that database file will reach.
     pub(crate) fn request_flush(&self) -> Position {
         let upto = self.published().position;
         self.queue.request_flush(upto);
@@ -345,15 +347,15 @@ impl Shared {
         drop(self.published());
         self.published.notify_all();
         self.applied.notify_waiters();
-        self.base_changed.notify_all();
+        self.db_changed.notify_all();
     }
 
     /// Ends the keyspace and keeps the first error. Further writes are refused; published data stays readable.
     pub(crate) fn fail(&self, error: Error) {
         // If the data directory is gone, report that cause instead of the operation that happened to fail first.
-        let error = self.base().value_files().open_files().check_directory().err().unwrap_or(error);
+        let error = self.db().value_files().open_files().check_directory().err().unwrap_or(error);
         if self.failure.set(error).is_ok() {
-            self.base().refuse_changes();
+            self.db().refuse_changes();
         }
         self.queue.end(QueueEnd::Abrupt);
         self.lease_clock.end();
@@ -377,11 +379,11 @@ impl Shared {
 
     /// Fails the keyspace after a thread panicked. An invariant is broken, so unfinished work is left untouched.
     pub(crate) fn panicked(&self, thread: &str) {
-        self.base().leak_database();
+        self.db().leak_database();
         self.fail(Error::panicked(thread));
     }
 
-    /// Records that the committer has exited. Only the maintenance thread may still write to base.
+    /// Records that the committer has exited. Only the maintenance thread may still write to the database file.
     pub(crate) fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
         self.lease_clock.end();
@@ -462,7 +464,7 @@ impl Published {
         }
 
         let (start, end) = bounds(&request.range)?;
-        let answer = self.tallies.ask(&start, end.as_ref());
+        let answer = self.range_counts.ask(&start, end.as_ref());
         Some(Question { start, end, answer })
     }
 
@@ -478,12 +480,12 @@ impl Published {
             pending_raise: None,
             clock_correction: None,
             disk,
-            retention: Retention::new(&sources.base, state.applied.compacted),
+            retention: Retention::new(&sources.db, state.applied.compacted),
             lists: RunningLists::default(),
             compression_asked: None,
             earlier_readers: Vec::new(),
             sources,
-            tallies: Tallies::default(),
+            range_counts: RangeCountCache::default(),
             alarms: Vec::new(),
             alarms_asked_for: Vec::new(),
         };
@@ -506,16 +508,17 @@ impl Published {
         self.retention.set_compacted(self.compacted);
     }
 
-    /// Publishes a commit of base: new views use `reader`.
-    pub(crate) fn set_base_reader(&mut self, reader: Arc<BaseReader>, base: &Base) {
-        self.disk.record_base(base);
-        self.retention.set_base_reader(&reader);
+    /// Publishes a commit of the database file: new views use `reader`.
+    pub(crate) fn set_db_reader(&mut self, reader: Arc<DbReader>, db: &Db) {
+        self.disk.record_db(db);
+        self.retention.set_db_reader(&reader);
         self.earlier_readers.retain(|earlier| earlier.strong_count() > 0);
-        self.earlier_readers.push(Arc::downgrade(&self.sources.base));
-        self.sources.base = reader;
+        self.earlier_readers.push(Arc::downgrade(&self.sources.db));
+        self.sources.db = reader;
     }
 
-    /// True if an earlier reader of base is still in use. redb cannot reuse the pages that this reader sees.
+    /// True if an earlier reader of the database file is still in use. redb cannot reuse the pages that this reader
+    /// sees.
     pub(crate) fn pins_old_pages(&self) -> bool {
         self.earlier_readers.iter().any(|earlier| earlier.strong_count() > 0)
     }
@@ -535,9 +538,9 @@ impl Published {
         self.retention.renew(pin, now)
     }
 
-    /// Freezes the active part for flushing and starts a new one. The active part must be sealed.
+    /// Freezes the active memtable for flushing and starts a new one. The active memtable must be sealed.
     pub(crate) fn freeze(&mut self) {
-        let next = Arc::new(Part::default());
+        let next = Arc::new(Memtable::default());
         self.sources.frozen = Some(std::mem::replace(&mut self.sources.active, next));
     }
 }

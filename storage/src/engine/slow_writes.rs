@@ -43,14 +43,14 @@ pub(crate) struct FrameTimes {
 
 /// The slow writes that nobody has taken yet.
 #[derive(Debug, Default)]
-pub(crate) struct SlowWriteTally(Mutex<Option<SlowWrites>>);
+pub(crate) struct PendingSlowWrites(Mutex<Option<SlowWrites>>);
 
-impl SlowWriteTally {
+impl PendingSlowWrites {
     /// Records the slow ones among the writes of a frame, given the time of each call.
     pub(crate) fn record(&self, frame: FrameTimes, calls: impl Iterator<Item = Duration>) {
         for called in calls.filter(|called| frame.applied.saturating_sub(*called) > SlowWrites::THRESHOLD) {
-            let mut tally = lock(&self.0);
-            let slow = tally.get_or_insert_default();
+            let mut pending = lock(&self.0);
+            let slow = pending.get_or_insert_default();
 
             slow.count += 1;
             for (longest, from, to) in [

@@ -151,8 +151,7 @@ impl Shared {
 
         // Otherwise they would fill the queue.
         self.queue.drop_commands(|queued| queued.is_withdrawn(now));
-        if self.sequencer.is_shared()
-            && stall.is_some_and(|wait| wait.path.starts_with(self.base().value_files().dir()))
+        if self.sequencer.is_shared() && stall.is_some_and(|wait| wait.path.starts_with(self.db().value_files().dir()))
         {
             // A renewal still needs the WAL with checkpoints, or if its client must log in first.
             self.lease_clock.extend_all(now);

@@ -1,6 +1,6 @@
 //! Delays the repairs of a start until the start is accepted, so that a refused start changes no byte.
 //!
-//! Opening the log cuts a torn frame, and redb marks its file. Both happen before anybody knows whether the two fit.
+//! Opening the WAL cuts a torn frame, and redb marks its file. Both happen before anybody knows whether the two fit.
 //!
 //! Three harmless writes come earlier: a missing `lock` file is created, a member records its start in `raft/`, and a
 //! replay that exceeds the memory flushes.

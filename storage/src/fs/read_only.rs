@@ -1,4 +1,4 @@
-//! A view of a file system that changes nothing, so that a log can be inspected on a read-only volume.
+//! A view of a file system that changes nothing, so that a WAL can be inspected on a read-only volume.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;

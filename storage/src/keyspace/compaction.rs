@@ -53,7 +53,7 @@ impl Keyspace {
 
         let shared = &self.inner.shared;
         shared.sweep_waiters.fetch_add(1, Ordering::Relaxed);
-        let swept = shared.wait_for_base(|head| {
+        let swept = shared.wait_for_db(|head| {
             let revision = revision.min(head.compacted);
             // With kept history, the sweep passes versions without deleting them. Then it is enough that it has visited
             // `revision`, and has no work left.

@@ -1,9 +1,9 @@
 //! Ranges, listings and read-only transactions.
 //!
-//! A read takes a view: the current revision, both memtables (`recent`), and a read transaction of the database file.
-//! For each key, the newest version at or below the requested revision wins, and a tombstone hides the key. Later
-//! writes have higher revisions, so they cannot change the result. A read logs nothing, and never enters the committer's
-//! queue.
+//! A read takes a view: the current revision, both memtables, and a read transaction of the database
+//! file. For each key, the newest version at or below the requested revision wins, and a tombstone hides the key. Later
+//! writes have higher revisions, so they cannot change the result. A read logs nothing, and never enters the
+//! committer's queue.
 //!
 //! `range` returns keys and values. `list` returns the keys, and reads their values when the caller takes them.
 
@@ -20,7 +20,7 @@ use crate::model::request::{At, Content, KeyRange, Op, RangeRequest, Txn};
 use crate::model::types::{Revision, RevisionPair};
 use crate::mvcc::apply::txn::{read_only, resolve_at};
 use crate::mvcc::read::range::{RangeReader, Selected};
-use crate::mvcc::read::tally::Question;
+use crate::mvcc::read::range_count::Question;
 
 impl Keyspace {
     /// Reads a range at the requested revision. Blocks on the disk. Errors: `Compacted`, `Future`.
@@ -58,8 +58,9 @@ impl Keyspace {
 
     /// Takes a view, and selects the keys of a range in it.
     ///
-    /// A page of a list must report the number of keys in the whole range. `question` asks the cache in `mvcc/read/tally.rs`
-    /// for that number. If the cache lacks it, the read counts the keys, and `settle` stores the result.
+    /// A page of a list must report the number of keys in the whole range. `question` asks the cache in
+    /// `mvcc/read/range_count.rs` for that number. If the cache lacks it, the read counts the keys, and `settle` stores
+    /// the result.
     fn select_unmetered(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Selected, Error> {
         let (view, question) = self.inner.shared.view_for(request)?;
         let known = question.as_ref().and_then(Question::known);
@@ -186,8 +187,8 @@ impl Keyspace {
     }
 }
 
-/// The cached key counts for the ranges of a read-only transaction; see `mvcc/read/tally.rs`. Each entry has a request, the
-/// cache's answer, and the count that the read has found.
+/// The cached key counts for the ranges of a read-only transaction; see `mvcc/read/range_count.rs`. Each entry has a
+/// request, the cache's answer, and the count that the read has found.
 struct TxnCounts<'a>(Vec<(&'a RangeRequest, Question, Option<i64>)>);
 
 impl<'a> TxnCounts<'a> {

@@ -1,6 +1,6 @@
 //! The size limits of the memtables, which decide when a flush begins and when writes wait for it.
 
-use crate::memtable::Part;
+use crate::memtable::Memtable;
 use crate::model::options::Options;
 
 /// The limits of both memtables together. The active one is flushed when it reaches half of `bytes` or of `changes`.
@@ -19,12 +19,12 @@ impl Bounds {
     /// The bounds for a store with `live_bytes` of current keys and values. They never exceed `self`.
     pub(crate) fn following(self, live_bytes: u64) -> Bounds {
         let share = usize::try_from(live_bytes / LIVE_SHARE).unwrap_or(usize::MAX);
-        Bounds { bytes: share.max(Options::standard().recent_bytes).min(self.bytes), ..self }
+        Bounds { bytes: share.max(Options::standard().memtable_bytes).min(self.bytes), ..self }
     }
 
     /// The bounds for a store with `available` bytes of disk space. They never exceed `self`.
     pub(crate) fn within(self, available: u64) -> Bounds {
-        let (bytes, changes) = Options::recent_for(available);
+        let (bytes, changes) = Options::memtable_bytes_for(available);
         Bounds { bytes: bytes.min(self.bytes), changes: changes.min(self.changes), ..self }
     }
 
@@ -34,18 +34,18 @@ impl Bounds {
     }
 
     /// True if the memtable is large enough to be flushed.
-    pub(crate) fn reached(&self, part: &Part) -> bool {
-        self.fill(part) >= 1.0
+    pub(crate) fn reached(&self, memtable: &Memtable) -> bool {
+        self.fill(memtable) >= 1.0
     }
 
     /// How full a memtable is. 1.0 means half the limit; the other half is reserved for the memtable that is being
     /// flushed.
-    pub(crate) fn fill(&self, part: &Part) -> f64 {
-        let part = part.read();
+    pub(crate) fn fill(&self, memtable: &Memtable) -> f64 {
+        let memtable = memtable.read();
         let share = |value: usize, bound: usize| value as f64 / (bound.max(2) / 2) as f64;
         // Frames that change nothing still fill the WAL. Ordinary puts reach the other limits first.
-        let log = share(part.log_bytes, self.bytes.saturating_mul(2));
-        share(part.weight, self.bytes).max(share(part.changes.len(), self.changes)).max(log)
+        let wal = share(memtable.log_bytes, self.bytes.saturating_mul(2));
+        share(memtable.weight, self.bytes).max(share(memtable.changes.len(), self.changes)).max(wal)
     }
 }
 

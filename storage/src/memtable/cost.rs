@@ -7,7 +7,7 @@ use crate::model::request::{Op, Put, PutLease, PutValue};
 pub(crate) const PAGE_BYTES: usize = 4096;
 /// Values below this length are never split across pages.
 pub(crate) const CUT_MIN_BYTES: usize = 512;
-/// Values up to this size lie in `index`, larger ones in `history`. Not part of the format: each row says where its
+/// Values up to this size lie in `index`, larger ones in `changes`. Not part of the format: each row says where its
 /// value is.
 ///
 /// A value in `index` saves gets and lists a lookup. It also spreads `index` over more pages, which random puts change
@@ -20,21 +20,21 @@ pub(crate) const DELETION_BYTES: u64 = 320;
 const PAGE_CAPACITY: u64 = PAGE_BYTES as u64 - 64;
 /// redb's overhead per row.
 const ROW_BYTES: u64 = 8;
-/// Our overhead per row of `history` and of `index`: revisions, metadata and checksums.
-const HISTORY_ROW_BYTES: u64 = 24;
+/// Our overhead per row of `changes` and of `index`: revisions, metadata and checksums.
+const CHANGE_ROW_BYTES: u64 = 24;
 const INDEX_ROW_BYTES: u64 = 40;
 /// Split values grow by `1 / CHUNK_SHARE`: each page needs a row, and very short page ends stay unused.
 const CHUNK_SHARE: u64 = 64;
 /// The size of a row in any other table.
 const SMALL_ROW_BYTES: u64 = 64;
 
-/// The estimated page bytes of a change: a `history` row packed among rows of its size, plus an `index` row.
+/// The estimated page bytes of a change: a `changes` row packed among rows of its size, plus an `index` row.
 pub(crate) fn change_bytes(change: &Change) -> u64 {
     let key = change.key.len() as u64;
     match &change.kind {
         ChangeKind::Put { value, .. } => put_bytes(key, value.len() as u64),
         // It joins the key's row of `index`.
-        ChangeKind::Tombstone => packed_bytes(key + HISTORY_ROW_BYTES) + ROW_BYTES,
+        ChangeKind::Tombstone => packed_bytes(key + CHANGE_ROW_BYTES) + ROW_BYTES,
     }
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn small_row_bytes(name: usize) -> u64 {
 
 fn put_bytes(key: u64, value: u64) -> u64 {
     let inline = if value <= INLINE_MAX_BYTES as u64 { value } else { 0 };
-    packed_bytes(key + value - inline + HISTORY_ROW_BYTES) + scattered_bytes(key, inline + INDEX_ROW_BYTES)
+    packed_bytes(key + value - inline + CHANGE_ROW_BYTES) + scattered_bytes(key, inline + INDEX_ROW_BYTES)
 }
 
 /// The page bytes of a row inserted between others. Pages are half full after a split and then fill up again.
@@ -80,15 +80,15 @@ fn scattered_bytes(key: u64, rest: u64) -> u64 {
     ((key + rest + ROW_BYTES) * 3 / 2).max(keyed_row_bytes(key, rest))
 }
 
-/// The page bytes of a stored row outside `history`, with its share of the branches: they contain one key for each
+/// The page bytes of a stored row outside `changes`, with its share of the branches: they contain one key for each
 /// leaf.
 pub(crate) fn keyed_row_bytes(key: u64, rest: u64) -> u64 {
     let leaf = whole_row_bytes(key + rest);
     leaf + leaf * key.min(PAGE_CAPACITY) / PAGE_CAPACITY
 }
 
-/// The page bytes of a stored row of `history`. A chunk of a value fills the rest of its page.
-pub(crate) fn history_row_bytes(row: u64) -> u64 {
+/// The page bytes of a stored row of `changes`. A chunk of a value fills the rest of its page.
+pub(crate) fn change_row_bytes(row: u64) -> u64 {
     if row + ROW_BYTES <= PAGE_CAPACITY { packed_bytes(row) } else { whole_row_bytes(row) }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::memtable::PartData;
+use crate::memtable::MemtableData;
 use crate::memtable::rows::{AlarmRow, Applied, WriterRow};
 use crate::model::access::Access;
 use crate::model::change::{Change, ChangeKind};
@@ -28,7 +28,7 @@ pub(crate) struct Cut {
     access: Option<Arc<Access>>,
 }
 
-impl PartData {
+impl MemtableData {
     /// Call this before each frame, with the state after the previous one.
     pub(crate) fn record_cut(&mut self, applied: Applied) {
         if self.weight < self.weight_at_cut + small!(CUT_BYTES, 1) {
@@ -59,26 +59,26 @@ impl PartData {
     }
 
     /// The frames before a cut, as a memtable. Neither this nor `after` leaves a value in the WAL.
-    pub(crate) fn before(&self, cut: &Cut) -> PartData {
-        let mut part = PartData {
+    pub(crate) fn before(&self, cut: &Cut) -> MemtableData {
+        let mut memtable = MemtableData {
             applied: cut.applied,
             alarms: cut.alarms.iter().copied().collect(),
             writers: cut.writers.iter().copied().collect(),
             access: cut.access.clone(),
             marks: self.marks_where(|revision| revision <= cut.applied.revision),
             forgotten: self.forgotten.iter().take(cut.forgotten).cloned().collect(),
-            ..PartData::default()
+            ..MemtableData::default()
         };
 
-        self.changes.iter().take(cut.changes).for_each(|change| part.push_shared(Arc::clone(change)));
-        self.lease_rows.iter().take(cut.lease_rows).for_each(|(id, row)| part.set_lease(*id, *row));
-        part.take_lease_keys_of(self);
-        part
+        self.changes.iter().take(cut.changes).for_each(|change| memtable.push_shared(Arc::clone(change)));
+        self.lease_rows.iter().take(cut.lease_rows).for_each(|(id, row)| memtable.set_lease(*id, *row));
+        memtable.take_lease_keys_of(self);
+        memtable
     }
 
     /// The frames after a cut, as a memtable. It repeats the alarms, writers and users of `before`, which changes
     /// nothing.
-    pub(crate) fn after(&self, cut: &Cut) -> PartData {
+    pub(crate) fn after(&self, cut: &Cut) -> MemtableData {
         let later = self.cuts.iter().filter(|later| later.applied.position > cut.applied.position);
         let shift = |later: &Cut| Cut {
             changes: later.changes - cut.changes,
@@ -86,7 +86,7 @@ impl PartData {
             forgotten: later.forgotten - cut.forgotten,
             ..later.clone()
         };
-        let mut part = PartData {
+        let mut memtable = MemtableData {
             applied: self.applied,
             alarms: self.alarms.clone(),
             writers: self.writers.clone(),
@@ -94,13 +94,13 @@ impl PartData {
             marks: self.marks_where(|revision| revision > cut.applied.revision),
             forgotten: self.forgotten.iter().skip(cut.forgotten).cloned().collect(),
             cuts: later.map(shift).collect(),
-            ..PartData::default()
+            ..MemtableData::default()
         };
 
-        self.changes.iter().skip(cut.changes).for_each(|change| part.push_shared(Arc::clone(change)));
-        self.lease_rows.iter().skip(cut.lease_rows).for_each(|(id, row)| part.set_lease(*id, *row));
-        part.take_lease_keys_of(self);
-        part
+        self.changes.iter().skip(cut.changes).for_each(|change| memtable.push_shared(Arc::clone(change)));
+        self.lease_rows.iter().skip(cut.lease_rows).for_each(|(id, row)| memtable.set_lease(*id, *row));
+        memtable.take_lease_keys_of(self);
+        memtable
     }
 
     fn marks_where(&self, is_taken: impl Fn(Revision) -> bool) -> BTreeMap<u64, Revision> {
@@ -109,7 +109,7 @@ impl PartData {
 
     /// Takes the rows that concern this memtable's keys. A key is attached to the lease of its newest change, and to no
     /// other.
-    fn take_lease_keys_of(&mut self, whole: &PartData) {
+    fn take_lease_keys_of(&mut self, whole: &MemtableData) {
         for (lease, key) in whole.lease_keys.keys() {
             let Some(newest) = self.keys.get(key).and_then(|changes| changes.last()) else { continue };
             let is_attached = lease_of(newest) == lease.0;

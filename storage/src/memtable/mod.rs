@@ -1,9 +1,8 @@
-//! The memtables: the changes that are in the WAL, but not yet in base, the database file.
+//! The memtables: the changes that are in the WAL, but not yet in the database file.
 //!
 //! There are at most two. `apply` adds each change to the *active* memtable. When that is full, the committer freezes
-//! it and starts a new one. A flush then writes the *frozen* memtable to base in one commit. A crash loses both, and
-//! the next start rebuilds them by replaying the WAL. In the code a memtable is a `Part`, and both together are
-//! `recent`.
+//! it and starts a new one. A flush then writes the *frozen* memtable to the database file in one commit. A crash loses
+//! both, and the next start rebuilds them by replaying the WAL.
 //!
 //! A memtable is multi-versioned (MVCC): no version is overwritten. A put adds a version with its version triple
 //! (create revision, mod revision, version), and a deletion adds a tombstone. Each is listed twice: by key for reads,
@@ -15,7 +14,7 @@
 //! | file | contains |
 //! |---|---|
 //! | `bounds.rs` | when a memtable is full |
-//! | `cost.rs` | the space that its changes will take in base |
+//! | `cost.rs` | the space that its changes will take in the database file |
 //! | `cuts.rs` | splitting it for a nearly full disk |
 //! | `rows.rs` | the rows of the small tables |
 
@@ -46,13 +45,13 @@ pub(crate) const MARK_INTERVAL_MS: u64 = 1000;
 /// A memtable. The committer is its only writer, and there may be any number of readers. A reader of the active
 /// memtable makes the committer wait, so it holds the lock only to copy a bounded number of entries.
 #[derive(Debug, Default)]
-pub(crate) struct Part {
-    data: RwLock<PartData>,
+pub(crate) struct Memtable {
+    data: RwLock<MemtableData>,
 }
 
 /// The contents of a memtable: the changes to every table since the previous memtable was frozen.
 #[derive(Debug, Default)]
-pub(crate) struct PartData {
+pub(crate) struct MemtableData {
     /// The versions of each key, oldest first. A hash table beside this tree makes puts no faster.
     pub(crate) keys: BTreeMap<Bytes, KeyChanges>,
     /// The same versions, in revision order.
@@ -81,7 +80,7 @@ pub(crate) struct PartData {
     pub(crate) applied: Applied,
     /// The memory that the memtable takes, in bytes.
     pub(crate) weight: usize,
-    /// The estimated bytes of pages that the memtable will take in base.
+    /// The estimated bytes of pages that the memtable will take in the database file.
     pub(crate) page_bytes: u64,
     /// The estimated disk space that stays reserved for the memtable's deletions until they are flushed.
     pub(crate) reserved_bytes: u64,
@@ -93,7 +92,7 @@ pub(crate) struct PartData {
     pub(crate) weight_at_cut: usize,
 }
 
-impl PartData {
+impl MemtableData {
     /// Adds a version. It must be newer than all versions in the memtable.
     pub(crate) fn push(&mut self, change: Change) {
         self.push_shared(Arc::new(change));
@@ -134,16 +133,16 @@ impl PartData {
     }
 }
 
-impl Part {
+impl Memtable {
     /// Locks the memtable for reading.
-    pub(crate) fn read(&self) -> RwLockReadGuard<'_, PartData> {
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, MemtableData> {
         // A poisoned lock is safe to use. A panic can leave only an unpublished revision incomplete, and readers ignore
         // the versions above their revision.
         self.data.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the memtable for writing. Only the committer does that, or the replay at a start.
-    pub(crate) fn write(&self) -> RwLockWriteGuard<'_, PartData> {
+    pub(crate) fn write(&self) -> RwLockWriteGuard<'_, MemtableData> {
         self.data.write().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -260,9 +259,9 @@ pub(crate) struct Scanned {
     pub(crate) horizon: Option<Bytes>,
 }
 
-impl From<PartData> for Part {
-    fn from(data: PartData) -> Part {
-        Part { data: RwLock::new(data) }
+impl From<MemtableData> for Memtable {
+    fn from(data: MemtableData) -> Memtable {
+        Memtable { data: RwLock::new(data) }
     }
 }
 
@@ -281,15 +280,15 @@ mod tests {
     use crate::model::change::ChangeKind;
 
     /// A memtable with changes at these revision pairs, and the weight of each change. Each has a key of its own.
-    fn part(revision_pairs: &[(i64, i64)]) -> (Part, usize) {
-        let part = Part::default();
+    fn memtable(revision_pairs: &[(i64, i64)]) -> (Memtable, usize) {
+        let memtable = Memtable::default();
         let change = |(main, sub): (i64, i64)| Change {
             key: Bytes::from(format!("{main:03}/{sub}")),
             at: RevisionPair { main: Revision(main), sub },
             kind: ChangeKind::Tombstone,
         };
-        revision_pairs.iter().for_each(|at| part.write().push(change(*at)));
-        (part, change((1, 0)).weight())
+        revision_pairs.iter().for_each(|at| memtable.write().push(change(*at)));
+        (memtable, change((1, 0)).weight())
     }
 
     fn revision_pairs(changes: &[Arc<Change>]) -> Vec<(i64, i64)> {
@@ -298,9 +297,9 @@ mod tests {
 
     #[test]
     fn changes_come_in_whole_revisions_one_at_least() {
-        let (part, weight) = part(&[(2, 0), (3, 0), (3, 1), (3, 2), (5, 0), (6, 0)]);
+        let (memtable, weight) = memtable(&[(2, 0), (3, 0), (3, 1), (3, 2), (5, 0), (6, 0)]);
         let taken = |from, upto, max| {
-            revision_pairs(&part.changes(
+            revision_pairs(&memtable.changes(
                 RevisionPair { main: Revision(from), sub: 0 },
                 Revision(upto),
                 max,
@@ -317,9 +316,9 @@ mod tests {
 
     #[test]
     fn changes_below_a_revision_pair_come_from_the_end_one_at_least() {
-        let (part, weight) = part(&[(2, 0), (3, 0), (3, 1), (5, 0)]);
+        let (memtable, weight) = memtable(&[(2, 0), (3, 0), (3, 1), (5, 0)]);
         let taken =
-            |main, sub, max| revision_pairs(&part.changes_below(RevisionPair { main: Revision(main), sub }, max));
+            |main, sub, max| revision_pairs(&memtable.changes_below(RevisionPair { main: Revision(main), sub }, max));
         assert_eq!(taken(9, 0, usize::MAX), [(2, 0), (3, 0), (3, 1), (5, 0)]);
         assert_eq!(taken(3, 1, usize::MAX), [(2, 0), (3, 0)]);
         assert_eq!(taken(9, 0, 1), [(5, 0)]);
@@ -329,10 +328,10 @@ mod tests {
 
     #[test]
     fn a_scan_looks_at_so_many_keys_and_says_where_it_stopped() {
-        let (part, _) = part(&[(2, 0), (3, 0), (4, 0), (5, 0)]);
+        let (memtable, _) = memtable(&[(2, 0), (3, 0), (4, 0), (5, 0)]);
         let scan = |start: &str, end: Option<&str>, at, limit| {
             let at = RevisionPair::last_of(Revision(at));
-            let scanned = part.scan(start.as_bytes(), end.map(str::as_bytes), at, limit);
+            let scanned = memtable.scan(start.as_bytes(), end.map(str::as_bytes), at, limit);
             (revision_pairs(&scanned.found), scanned.horizon)
         };
         assert_eq!(scan("", None, 9, 9), (vec![(2, 0), (3, 0), (4, 0), (5, 0)], None));
@@ -340,23 +339,23 @@ mod tests {
         assert_eq!(scan("003", None, 9, 2), (vec![(3, 0), (4, 0)], Some(Bytes::from("005/0"))));
         assert_eq!(scan("", None, 3, 9), (vec![(2, 0), (3, 0)], None));
         assert_eq!(scan("005", Some("003"), 9, 9), (vec![], None));
-        assert_eq!(part.get(b"004/0", RevisionPair::last_of(Revision(3))), None);
-        assert_eq!(part.get(b"004/0", RevisionPair { main: Revision(4), sub: 0 }).unwrap().at.main, Revision(4));
+        assert_eq!(memtable.get(b"004/0", RevisionPair::last_of(Revision(3))), None);
+        assert_eq!(memtable.get(b"004/0", RevisionPair { main: Revision(4), sub: 0 }).unwrap().at.main, Revision(4));
     }
 
     #[test]
     fn a_part_weighs_what_is_in_it_and_knows_the_keys_of_each_lease() {
-        let (part, weight) = part(&[(2, 0), (3, 0)]);
-        assert_eq!(part.read().weight, 2 * weight);
+        let (memtable, weight) = memtable(&[(2, 0), (3, 0)]);
+        assert_eq!(memtable.read().weight, 2 * weight);
         let a = Bytes::from("a");
         let b = Bytes::from("bb");
-        part.write().set_lease(LeaseId(1), None);
-        part.write().set_lease_key(LeaseId(1), &b, true);
-        part.write().set_lease_key(LeaseId(1), &a, false);
-        part.write().set_lease_key(LeaseId(2), &a, true);
-        assert_eq!(part.read().weight, 2 * weight + 4 * SMALL_ROW + 4);
-        assert_eq!(part.lease_keys_from(LeaseId(1), &Bytes::new(), 9), [(a.clone(), false), (b, true)]);
-        assert_eq!(part.lease_keys_from(LeaseId(2), &Bytes::new(), 9), [(a, true)]);
-        assert_eq!(part.lease_keys_from(LeaseId(3), &Bytes::new(), 9), []);
+        memtable.write().set_lease(LeaseId(1), None);
+        memtable.write().set_lease_key(LeaseId(1), &b, true);
+        memtable.write().set_lease_key(LeaseId(1), &a, false);
+        memtable.write().set_lease_key(LeaseId(2), &a, true);
+        assert_eq!(memtable.read().weight, 2 * weight + 4 * SMALL_ROW + 4);
+        assert_eq!(memtable.lease_keys_from(LeaseId(1), &Bytes::new(), 9), [(a.clone(), false), (b, true)]);
+        assert_eq!(memtable.lease_keys_from(LeaseId(2), &Bytes::new(), 9), [(a, true)]);
+        assert_eq!(memtable.lease_keys_from(LeaseId(3), &Bytes::new(), 9), []);
     }
 }

@@ -49,8 +49,8 @@ impl AlarmRow {
     }
 }
 
-/// The row of this writer marks a recovered store (`mvcc/apply/raise.rs`): the recovered revision as its generation, that revision's time as its writer's id,
-/// and the last recovered position as its number.
+/// The row of this writer marks a recovered store (`mvcc/apply/raise.rs`): the recovered revision as its generation,
+/// that revision's time as its writer's id, and the last recovered position as its number.
 pub(crate) const RAISE_WRITER: MemberId = MemberId(u64::MAX - 1);
 /// That row once the revision is raised.
 pub(crate) const RAISED: WriterRow = WriterRow { generation: 0, writer: WriterId(0), number: 0 };
@@ -81,7 +81,7 @@ pub(crate) struct Applied {
     pub(crate) time_ms: u64,
 }
 
-/// Where a value begins in the local log or in a value file.
+/// Where a value begins in the local WAL or in a value file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ValueLocation {
     /// The first position of its segment.

@@ -47,7 +47,7 @@ pub enum Error {
         asked: i64,
         /// The lowest revision that can be read: the compacted revision. From a `HistoryView`, it is the oldest
         /// retained revision.
-        floor: i64,
+        compacted: i64,
     },
     /// The revision asked for does not exist yet.
     Future {
@@ -114,7 +114,7 @@ pub enum Error {
         reason: String,
     },
     /// The WAL does not continue where the database file ends.
-    LogMismatch {
+    WalMismatch {
         /// The WAL position at which they disagree.
         position: Position,
         /// How they disagree.
@@ -136,7 +136,7 @@ impl Error {
     /// True if this error may have ended the keyspace, so that it accepts no more writes. It has not if a write only
     /// timed out, or if only the reads of a write's reply failed.
     pub fn is_final(&self) -> bool {
-        matches!(self, Error::OutcomeUnknown | Error::Io { .. } | Error::Corrupt { .. } | Error::LogMismatch { .. })
+        matches!(self, Error::OutcomeUnknown | Error::Io { .. } | Error::Corrupt { .. } | Error::WalMismatch { .. })
     }
 }
 
@@ -157,10 +157,10 @@ impl fmt::Display for Error {
                 write!(f, "a read was refused {size} more bytes of memory, or its caller is gone")
             }
             Error::RequestTooLarge { size, limit } => write!(f, "request of {size} bytes, {limit} allowed"),
-            Error::Compacted { asked, floor: compacted } if asked == compacted => {
+            Error::Compacted { asked, compacted } if asked == compacted => {
                 write!(f, "revision {asked} is compacted already")
             }
-            Error::Compacted { asked, floor: compacted } => {
+            Error::Compacted { asked, compacted } => {
                 write!(f, "revision {asked} is below the compacted revision {compacted}")
             }
             Error::Future { asked, current } => write!(f, "revision {asked} is above the current revision {current}"),
@@ -181,7 +181,7 @@ impl fmt::Display for Error {
             Error::OutcomeUnknown => write!(f, "the log failed or hangs: the command may or may not take effect"),
             Error::Io { doing, reason } => write!(f, "{doing}: {reason}"),
             Error::Corrupt { place, reason } => write!(f, "{place} is damaged: {reason}"),
-            Error::LogMismatch { position, reason } => {
+            Error::WalMismatch { position, reason } => {
                 write!(f, "the log does not fit at position {position}: {reason}")
             }
         }

@@ -1,7 +1,7 @@
 //! The cause of an error.
 //!
-//! [`Error`] cannot gain variants, so newer causes travel in older ones, marked by a number or by fixed words. Only this
-//! file writes and reads those marks.
+//! [`Error`] cannot gain variants, so newer causes travel in older ones, marked by a number or by fixed words. Only
+//! this file writes and reads those marks.
 
 use std::path::Path;
 
@@ -29,7 +29,7 @@ pub enum ErrorKind {
     Locked,
     /// The directory contains something else than the caller has asked for. The variant is `Io`.
     ForeignDirectory,
-    /// A newer release wrote the directory. The variant is `Io` or `LogMismatch`.
+    /// A newer release wrote the directory. The variant is `Io` or `WalMismatch`.
     NewerFormat,
     /// A thread of the keyspace has panicked. The variant is `Io`.
     Panicked,
@@ -83,8 +83,8 @@ pub enum ErrorKind {
     Io,
     /// See [`Error::Corrupt`].
     Corrupt,
-    /// See [`Error::LogMismatch`].
-    LogMismatch,
+    /// See [`Error::WalMismatch`].
+    WalMismatch,
 }
 
 impl Error {
@@ -101,7 +101,7 @@ impl Error {
         match self {
             Error::TooManyOps { found: usize::MAX, .. } => ErrorKind::DeletionTooLarge,
             Error::RequestTooLarge { limit: 0, .. } => ErrorKind::ReadRefused,
-            Error::LogMismatch { reason, .. } if reason.ends_with(NEWER_FORMAT) => ErrorKind::NewerFormat,
+            Error::WalMismatch { reason, .. } if reason.ends_with(NEWER_FORMAT) => ErrorKind::NewerFormat,
             Error::Io { doing, reason } => kind_of_io(doing, reason),
             Error::KeyNotProvided => ErrorKind::KeyNotProvided,
             Error::KeyNotFound => ErrorKind::KeyNotFound,
@@ -127,7 +127,7 @@ impl Error {
             Error::Stopped => ErrorKind::Stopped,
             Error::OutcomeUnknown => ErrorKind::OutcomeUnknown,
             Error::Corrupt { .. } => ErrorKind::Corrupt,
-            Error::LogMismatch { .. } => ErrorKind::LogMismatch,
+            Error::WalMismatch { .. } => ErrorKind::WalMismatch,
         }
     }
 
@@ -166,8 +166,8 @@ impl Error {
         Error::Io { doing: doing.into(), reason: format!("{obstacle}{NEWER_FORMAT}") }
     }
 
-    pub(crate) fn newer_log_format(position: Position, obstacle: &str) -> Error {
-        Error::LogMismatch { position, reason: format!("{obstacle}{NEWER_FORMAT}") }
+    pub(crate) fn newer_wal_format(position: Position, obstacle: &str) -> Error {
+        Error::WalMismatch { position, reason: format!("{obstacle}{NEWER_FORMAT}") }
     }
 
     pub(crate) fn panicked(thread: &str) -> Error {
@@ -209,7 +209,7 @@ mod tests {
             (Error::locked_elsewhere(dir, ""), ErrorKind::Locked),
             (Error::foreign_directory(dir, "it is etcd's"), ErrorKind::ForeignDirectory),
             (Error::newer_format("open", "it has format 99"), ErrorKind::NewerFormat),
-            (Error::newer_log_format(Position(1), "it has format 99"), ErrorKind::NewerFormat),
+            (Error::newer_wal_format(Position(1), "it has format 99"), ErrorKind::NewerFormat),
             (Error::panicked("hub"), ErrorKind::Panicked),
             (Error::io("read", &std::io::ErrorKind::NotFound.into()), ErrorKind::Io),
         ] {

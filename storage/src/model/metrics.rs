@@ -46,7 +46,7 @@ pub struct Sweep {
 
 /// A part of the changes that are not in the database file yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RecentPart {
+pub struct MemtableSize {
     /// Changes.
     pub changes: u64,
     /// Bytes of memory.
@@ -66,7 +66,7 @@ pub struct Watches {
     pub events_queued: u64,
 }
 
-/// Counters since the keyspace was opened, without the replay of the log, and current values.
+/// Counters since the keyspace was opened, without the replay of the WAL, and current values.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Metrics {
     /// Ranges read, those in transactions included.
@@ -79,7 +79,7 @@ pub struct Metrics {
     pub deletes: u64,
     /// Transactions of more than one operation.
     pub txns: u64,
-    /// Commands that could not be written to the log.
+    /// Commands that could not be written to the WAL.
     pub failed: u64,
     /// Leases granted.
     pub leases_granted: u64,
@@ -99,21 +99,21 @@ pub struct Metrics {
     pub queued_commands: u64,
     /// Bytes of commands that wait.
     pub queued_bytes: u64,
-    /// Writing a frame to the log, in seconds. Empty for a log that is not in the data directory, like the two after
+    /// Writing a frame to the WAL, in seconds. Empty for a WAL that is not in the data directory, like the two after
     /// it.
-    pub log_write: Distribution,
-    /// Syncing the log after a frame, in seconds.
-    pub log_sync: Distribution,
-    /// Bytes written to the log.
-    pub log_bytes_written: u64,
+    pub wal_write: Distribution,
+    /// Syncing the WAL after a frame, in seconds.
+    pub wal_sync: Distribution,
+    /// Bytes written to the WAL.
+    pub wal_bytes_written: u64,
     /// Applying a frame, in seconds.
     pub apply: Distribution,
     /// Frames that took more than 100 ms to apply.
     pub slow_applies: u64,
     /// The changes that the next flush will take.
-    pub recent_active: RecentPart,
+    pub active_memtable: MemtableSize,
     /// The changes that are being flushed.
-    pub recent_frozen: RecentPart,
+    pub frozen_memtable: MemtableSize,
     /// Durable commits of the database file, in seconds.
     pub commit: Distribution,
     /// Flushes, in seconds.
@@ -126,7 +126,7 @@ pub struct Metrics {
     pub sweep_step: Distribution,
     /// Sweeps that reached their end, rests included, in milliseconds.
     pub sweep_run: Distribution,
-    /// Rows of the table `history` that the sweep visited.
+    /// Rows of the table `changes` that the sweep visited.
     pub rows_swept: u64,
     /// Versions that the sweep dropped.
     pub dropped_by_sweep: u64,

@@ -13,24 +13,24 @@ pub struct Options {
     /// Memory for changes that are not in the database file yet, in bytes. When half of it is used, changes are
     /// flushed. The standard is 64 MiB; 128 MiB writes 5 to 9 % fewer bytes per put, and a start after a crash takes
     /// longer. The keyspace uses at most 3 % of the disk space that it has.
-    pub recent_bytes: usize,
+    pub memtable_bytes: usize,
     /// The number of changes that are not in the database file yet. At half of it changes are flushed.
-    pub recent_changes: usize,
+    pub memtable_changes: usize,
     /// redb's page cache, in bytes.
     pub cache_bytes: usize,
-    /// The size of a log segment, in bytes; up to four times that where frames are large. With the standard of 4 MiB,
+    /// The size of a WAL segment, in bytes; up to four times that where frames are large. With the standard of 4 MiB,
     /// segments follow the load up to 64 MiB, unless [`Options::with_segment_bytes`] has set that size.
     pub segment_bytes: u64,
     /// Commands that may wait; one more is refused with `TooManyRequests`.
     pub queue_commands: usize,
     /// Bytes of commands that may wait; beyond it they are refused with `TooManyRequests`.
     pub queue_bytes: usize,
-    /// The size of a full frame, in bytes. A quarter of `log::frame::MAX_FRAME_LEN` is the most that counts.
+    /// The size of a full frame, in bytes. A quarter of `wal::frame::MAX_FRAME_LEN` is the most that counts.
     pub batch_bytes: usize,
     /// Messages that wait on a watch stream, in bytes; above it watches fall back to catching up.
     pub watch_queue_bytes: usize,
-    /// The size of the data, as in a defragmented file, at which puts and grants are refused with `NoSpace`; `None` means that only the volume
-    /// sets a limit.
+    /// The size of the data, as in a defragmented file, at which puts and grants are refused with `NoSpace`; `None`
+    /// means that only the volume sets a limit.
     pub quota_bytes: Option<u64>,
     /// Disk space that is reserved for deletions and compaction on a full volume, in bytes; 0 means none.
     pub ballast_bytes: u64,
@@ -63,8 +63,8 @@ impl Options {
     /// The options of the server.
     pub fn standard() -> Options {
         Options {
-            recent_bytes: 64 << 20,
-            recent_changes: 400_000,
+            memtable_bytes: 64 << 20,
+            memtable_changes: 400_000,
             cache_bytes: 64 << 20,
             segment_bytes: SEGMENT_BYTES,
             queue_commands: 10_000,
@@ -89,12 +89,12 @@ impl Options {
     /// The options of the server on a volume of so many bytes. A small volume gets smaller buffers and segments.
     pub fn for_volume(total: u64) -> Options {
         let standard = Options::standard();
-        let share = |part: u64, least: u64, most: u64| (total / part).clamp(least.min(most), most);
-        let (recent_bytes, recent_changes) = Options::recent_for(total);
+        let share = |divisor: u64, least: u64, most: u64| (total / divisor).clamp(least.min(most), most);
+        let (memtable_bytes, memtable_changes) = Options::memtable_bytes_for(total);
         let segment_bytes = share(SEGMENT_SHARE, SEGMENT_BYTES_MIN, standard.segment_bytes);
         Options {
-            recent_bytes: recent_bytes.min(standard.recent_bytes),
-            recent_changes: recent_changes.min(standard.recent_changes),
+            memtable_bytes: memtable_bytes.min(standard.memtable_bytes),
+            memtable_changes: memtable_changes.min(standard.memtable_changes),
             segment_bytes,
             batch_bytes: usize::try_from(segment_bytes).map_or(BATCH_BYTES, |bytes| bytes.min(BATCH_BYTES)),
             ballast_bytes: share(BALLAST_SHARE, 0, standard.ballast_bytes),
@@ -102,10 +102,11 @@ impl Options {
         }
     }
 
-    /// Sets [`segment_bytes`](Options::segment_bytes) to a size that does not follow the load, even if it is the standard.
+    /// Sets [`segment_bytes`](Options::segment_bytes) to a size that does not follow the load, even if it is the
+    /// standard.
     #[must_use]
     pub fn with_segment_bytes(self, bytes: u64) -> Options {
-        // The log rounds up to whole pages, so one byte less gives the same files.
+        // The WAL rounds up to whole pages, so one byte less gives the same files.
         Options { segment_bytes: if bytes == SEGMENT_BYTES { bytes - 1 } else { bytes }, ..self }
     }
 
@@ -113,23 +114,23 @@ impl Options {
         self.segment_bytes == SEGMENT_BYTES
     }
 
-    /// The most `recent_bytes` and `recent_changes` that so much disk space can log and flush.
-    pub(crate) fn recent_for(space: u64) -> (usize, usize) {
-        let share = |part: u64, least: u64| usize::try_from((space / part).max(least)).unwrap_or(usize::MAX);
-        (share(RECENT_SHARE, RECENT_BYTES_MIN), share(VOLUME_BYTES_PER_CHANGE, RECENT_CHANGES_MIN))
+    /// The most `memtable_bytes` and `memtable_changes` that so much disk space can log and flush.
+    pub(crate) fn memtable_bytes_for(space: u64) -> (usize, usize) {
+        let share = |divisor: u64, least: u64| usize::try_from((space / divisor).max(least)).unwrap_or(usize::MAX);
+        (share(MEMTABLE_SHARE, MEMTABLE_BYTES_MIN), share(VOLUME_BYTES_PER_CHANGE, MEMTABLE_CHANGES_MIN))
     }
 }
 
 /// Updates of 10 KiB by 1000 clients take 71.0 µs of CPU time each with frames of 256 KiB, 68.5 with 512, 65.9 with
 /// this. On a small volume a frame may be as large as a segment; then three fill a long one.
 const BATCH_BYTES: usize = 1000 << 10;
-/// On a volume of less than 2 GiB changes in memory take a smaller share of it: they are in the log as well, and a
+/// On a volume of less than 2 GiB changes in memory take a smaller share of it: they are in the WAL as well, and a
 /// flush may need twice that.
-const RECENT_SHARE: u64 = 32;
-const RECENT_BYTES_MIN: u64 = 512 << 10;
+const MEMTABLE_SHARE: u64 = 32;
+const MEMTABLE_BYTES_MIN: u64 = 512 << 10;
 /// Each change may overwrite a page of its own, and half of them go into a flush: a fourteenth of the volume at worst.
 const VOLUME_BYTES_PER_CHANGE: u64 = 32 << 10;
-const RECENT_CHANGES_MIN: u64 = 512;
+const MEMTABLE_CHANGES_MIN: u64 = 512;
 pub(crate) const SEGMENT_BYTES: u64 = 4 << 20;
 const SEGMENT_SHARE: u64 = 256;
 const SEGMENT_BYTES_MIN: u64 = 64 << 10;
@@ -157,8 +158,8 @@ mod tests {
     fn on_a_small_volume_everything_is_smaller_and_on_none_larger_than_the_standard() {
         let of = |total: u64| {
             let options = Options::for_volume(total);
-            let Options { recent_bytes, recent_changes, segment_bytes, batch_bytes, ballast_bytes, .. } = options;
-            (recent_bytes, recent_changes, segment_bytes, batch_bytes, ballast_bytes)
+            let Options { memtable_bytes, memtable_changes, segment_bytes, batch_bytes, ballast_bytes, .. } = options;
+            (memtable_bytes, memtable_changes, segment_bytes, batch_bytes, ballast_bytes)
         };
         assert_eq!(of(0), (512 << 10, 512, 64 << 10, 64 << 10, 0));
         assert_eq!(of(64 << 20), (2 << 20, 2048, 256 << 10, 256 << 10, 32 << 20));
@@ -173,6 +174,6 @@ mod tests {
         let disk = crate::fs::SimFs::new();
         disk.set_capacity(64 << 20);
         let options = Options::for_directory(&disk, Path::new("/not/there/yet"));
-        assert_eq!(options.recent_changes, 2048);
+        assert_eq!(options.memtable_changes, 2048);
     }
 }

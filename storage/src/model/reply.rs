@@ -133,9 +133,9 @@ pub struct Status {
     /// An upper bound as long as no limit is near.
     pub used_bytes: u64,
     /// The bytes of disk that the database file takes.
-    pub base_bytes: u64,
+    pub db_bytes: u64,
     /// An estimate of its size after a defragmentation.
-    pub base_bytes_if_rewritten: u64,
+    pub db_bytes_if_rewritten: u64,
     /// The id of this member.
     pub member: MemberId,
     /// The cluster's id.
@@ -160,11 +160,11 @@ pub struct Shrunk {
 pub struct ScrubStep {
     /// Rows of the database file that were read.
     pub rows: u64,
-    /// Frames of the log that were read.
+    /// Frames of the WAL that were read.
     pub frames: u64,
     /// Bytes that were read.
     pub bytes_read: u64,
-    /// Corruption that causes no wrong answer: `Corrupt`, with the file; `Io` for a log that cannot be read.
+    /// Corruption that causes no wrong answer: `Corrupt`, with the file; `Io` for a WAL that cannot be read.
     pub damage: Vec<Error>,
     /// True if nothing is left: the next step begins anew.
     pub done: bool,
@@ -175,10 +175,10 @@ pub struct ScrubStep {
 pub struct OpenReport {
     /// Bytes read from log and database file.
     pub bytes_read: u64,
-    /// Frames of the log that were applied.
+    /// Frames of the WAL that were applied.
     pub frames_replayed: u64,
     /// True if the directory was created by this open.
     pub created: bool,
-    /// Corruption in the log that does not matter, because the database file has those changes.
+    /// Corruption in the WAL that does not matter, because the database file has those changes.
     pub damage: Vec<Error>,
 }

@@ -30,7 +30,7 @@ number!(
 );
 number!(
     /// The id of a WAL. It shows whether a frame belongs to that WAL.
-    LogId(u64), "{:016x}"
+    WalId(u64), "{:016x}"
 );
 number!(
     /// The id of a member of a cluster, as the writer of a frame or the source of an alarm.

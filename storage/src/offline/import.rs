@@ -7,10 +7,10 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use super::part_writer::PartWriter;
-use crate::db::{Base, Tombstones, Version};
+use super::memtable_writer::MemtableWriter;
+use crate::db::{Db, Tombstones, Version};
 use crate::dir::Directory;
-use crate::memtable::PartData;
+use crate::memtable::MemtableData;
 use crate::memtable::rows::{AlarmRow, Applied, LeaseRow};
 use crate::model::access::Access;
 use crate::model::change::{Change, ChangeKind};
@@ -19,10 +19,10 @@ use crate::model::options::{Environment, Options};
 use crate::model::request::{AlarmKind, LEASE_TTL_MAX_SECONDS};
 use crate::model::types::{Digest, LeaseId, MemberId, Position, Revision, RevisionPair};
 use crate::mvcc::apply::command::LARGE_COMMAND_BYTES_MAX;
-use crate::wal::LocalLog;
+use crate::wal::LocalWal;
 
-/// The import counts as the first frame. The log starts after it with the digest of the imported data, so base matches
-/// only this log.
+/// The import counts as the first frame. The WAL starts after it with the digest of the imported data, so the database
+/// file matches only this WAL.
 const POSITION: Position = Position(1);
 
 /// The most marks buffered before a flush.
@@ -58,16 +58,16 @@ pub struct ImportReport {
 
 /// A data directory being filled. If this is dropped before `finish`, the server refuses the directory.
 ///
-/// Memory: changes up to `recent_bytes` and `recent_changes`, their compressed values, and the cache.
+/// Memory: changes up to `memtable_bytes` and `memtable_changes`, their compressed values, and the cache.
 #[derive(Debug)]
 pub struct Import {
     directory: Directory,
-    writer: PartWriter,
+    writer: MemtableWriter,
     environment: Environment,
     segment_bytes: u64,
-    part: PartData,
-    part_bytes: usize,
-    part_changes: usize,
+    memtable: MemtableData,
+    memtable_bytes: usize,
+    memtable_changes: usize,
     compacted: Revision,
     last: RevisionPair,
     last_mark: Option<(u64, Revision)>,
@@ -92,17 +92,17 @@ impl Import {
             return Err(wrong(format!("compacted revision {compacted}")));
         }
         let directory = Directory::open_for_import(&environment.fs, dir, environment.entropy.as_ref())?;
-        let base = Base::create(&environment.fs, &directory.base(), options.cache_bytes)?;
+        let db = Db::create(&environment.fs, &directory.db(), options.cache_bytes)?;
         // Data that fitted its quota compressed must fit it again.
-        base.set_compression(true)?;
+        db.set_compression(true)?;
         Ok(Import {
             directory,
-            writer: PartWriter::new(base),
+            writer: MemtableWriter::new(db),
             environment: environment.clone(),
             segment_bytes: options.segment_bytes,
-            part: PartData::default(),
-            part_bytes: options.recent_bytes / 2,
-            part_changes: options.recent_changes / 2,
+            memtable: MemtableData::default(),
+            memtable_bytes: options.memtable_bytes / 2,
+            memtable_changes: options.memtable_changes / 2,
             compacted,
             last: RevisionPair { main: Revision::FIRST, sub: i64::MAX },
             last_mark: None,
@@ -129,8 +129,8 @@ impl Import {
         self.digest = self.digest.chain(&content(&change));
         self.last = change.at;
         self.report.versions += 1;
-        self.writer.push(&mut self.part, change)?;
-        if self.part.weight >= self.part_bytes || self.part.changes.len() >= self.part_changes {
+        self.writer.push(&mut self.memtable, change)?;
+        if self.memtable.weight >= self.memtable_bytes || self.memtable.changes.len() >= self.memtable_changes {
             self.flush(Applied { compacted: self.compacted, ..UNFINISHED })?;
         }
         Ok(())
@@ -147,9 +147,9 @@ impl Import {
         self.last_mark = Some((time_ms, revision));
         if revision >= self.compacted {
             self.digest = self.digest.chain(&numbers(&[time_ms.cast_signed(), revision.0]));
-            self.part.marks.insert(time_ms, revision);
+            self.memtable.marks.insert(time_ms, revision);
         }
-        if self.part.marks.len() < MARKS_MAX {
+        if self.memtable.marks.len() < MARKS_MAX {
             return Ok(());
         }
         self.flush(Applied { compacted: self.compacted, ..UNFINISHED })
@@ -159,12 +159,12 @@ impl Import {
     pub fn add_alarm(&mut self, member: Option<MemberId>, kind: AlarmKind) {
         let member = member.unwrap_or(self.directory.identity.member);
         self.digest = self.digest.chain(&numbers(&[kind as i64]));
-        self.part.alarms.insert((member, AlarmRow::Asked(kind)), true);
+        self.memtable.alarms.insert((member, AlarmRow::Asked(kind)), true);
     }
 
     /// Sets the users and roles.
     pub fn set_access(&mut self, access: Access) {
-        self.part.access = (access != Access::default()).then(|| access.into());
+        self.memtable.access = (access != Access::default()).then(|| access.into());
     }
 
     /// Makes `finish` fail with `Corrupt` unless exactly this many keys are live.
@@ -189,9 +189,10 @@ impl Import {
         Ok(())
     }
 
-    /// Begins to write the buffered data. A part may end within a revision, because an unfinished import has no readers.
+    /// Begins to write the buffered data. A memtable may end within a revision, because an unfinished import has no
+    /// readers.
     fn flush(&mut self, applied: Applied) -> Result<(), Error> {
-        self.writer.write(PartData { applied, ..std::mem::take(&mut self.part) })
+        self.writer.write(MemtableData { applied, ..std::mem::take(&mut self.memtable) })
     }
 
     /// Completes the directory, so that a keyspace can open it. The next change gets the revision after `revision`.
@@ -217,22 +218,22 @@ impl Import {
             return Err(wrong(format!("{} keys live at the end, {expected} are expected", self.report.keys)));
         }
         if revision > Revision::FIRST {
-            self.part.marks.insert(now_ms, revision);
+            self.memtable.marks.insert(now_ms, revision);
         }
         self.digest = self.digest.chain(&numbers(&[revision.0, self.compacted.0]));
         let compacted = self.compacted;
         let digest = self.digest;
         self.flush(Applied { position: POSITION, digest, revision, compacted, time_ms: now_ms })?;
-        let base = self.writer.settled()?;
+        let db = self.writer.settled()?;
         let fs = &self.environment.fs;
-        let log = self.directory.identity.log;
-        let log =
-            LocalLog::create_at(fs.clone(), &self.directory.log(), log, self.segment_bytes, POSITION.next(), digest)?;
+        let wal = self.directory.identity.wal;
+        let wal =
+            LocalWal::create_at(fs.clone(), &self.directory.wal(), wal, self.segment_bytes, POSITION.next(), digest)?;
         failpoint!(ImportFinish, Err);
         self.directory.complete()?;
         self.finished = true;
-        self.report.used_bytes = base.in_use_bytes();
-        self.report.size_bytes = base.size_bytes() + crate::wal::Log::size_bytes(&log);
+        self.report.used_bytes = db.in_use_bytes();
+        self.report.size_bytes = db.size_bytes() + crate::wal::Wal::size_bytes(&wal);
         Ok(self.report)
     }
 
@@ -258,15 +259,15 @@ impl Import {
                 is_expiring: remaining == 0,
             };
             self.digest = self.digest.chain(&numbers(&[id.0, ttl, remaining]));
-            if self.part.leases.contains_key(&id) {
+            if self.memtable.leases.contains_key(&id) {
                 return Err(wrong(format!("lease {id} comes twice")));
             }
-            self.part.set_lease(id, Some(row));
+            self.memtable.set_lease(id, Some(row));
         }
         Ok(())
     }
 
-    /// Attaches each key to the lease in its newest version. Reads base once, in key order.
+    /// Attaches each key to the lease in its newest version. Reads the database file once, in key order.
     fn attach_keys(&mut self, leases: &[ImportedLease], applied: Applied) -> Result<(), Error> {
         let known: std::collections::HashSet<i64> = leases.iter().map(|lease| lease.id.0).collect();
         let snapshot = self.writer.settled()?.reader()?;
@@ -295,8 +296,8 @@ impl Import {
             return Ok(());
         }
         self.report.lease_keys += 1;
-        self.part.set_lease_key(LeaseId(lease), key, true);
-        if self.part.weight >= self.part_bytes { self.flush(applied) } else { Ok(()) }
+        self.memtable.set_lease_key(LeaseId(lease), key, true);
+        if self.memtable.weight >= self.memtable_bytes { self.flush(applied) } else { Ok(()) }
     }
 }
 
@@ -312,7 +313,7 @@ impl Drop for Import {
     }
 }
 
-/// The applied state of base during the import.
+/// The applied state of the database file during the import.
 const UNFINISHED: Applied = Applied {
     position: Position(0),
     digest: Digest([0; 16]),

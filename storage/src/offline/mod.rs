@@ -2,8 +2,8 @@
 
 pub(crate) mod downgrade;
 pub(crate) mod import;
-mod part_compressor;
-mod part_writer;
+mod memtable_compressor;
+mod memtable_writer;
 pub(crate) mod salvage;
 pub(crate) mod snapshot;
 pub(crate) mod verify;

@@ -6,25 +6,25 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::db::{self, Base, CorruptBase, Garbage, Hollow, Lost, SalvageTarget, Salvaged};
+use crate::db::{self, CorruptDb, Db, Garbage, Hollow, Lost, SalvageTarget, Salvaged};
 use crate::dir::Directory;
 use crate::engine::commit;
 use crate::engine::sequencer::Sequencer;
 use crate::engine::shared::{Published, Shared};
-use crate::engine::space::{DataVolume, DiskUse, Limits, LogKind};
+use crate::engine::space::{DataVolume, DiskUse, Limits, WalKind};
 use crate::fs::{Ballast, ReadOnlyFs};
 use crate::keyspace::lifecycle::open::on_a_large_stack;
-use crate::keyspace::lifecycle::{log_end, replay};
+use crate::keyspace::lifecycle::{replay, wal_end};
 use crate::keyspace::server::member;
 use crate::memtable::rows::Applied;
-use crate::memtable::{Bounds, PartData};
+use crate::memtable::{Bounds, MemtableData};
 use crate::model::error::Error;
 use crate::model::meters::Meters;
 use crate::model::options::{Environment, Options};
 use crate::model::types::{Digest, MemberId, Position, Revision, RevisionPair};
 use crate::mvcc::apply::{State, raise};
 use crate::mvcc::read::Sources;
-use crate::wal::{Held, LocalLog, Log, frames};
+use crate::wal::{Held, LocalWal, Wal, frames};
 
 /// The result of a salvage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub struct SalvageReport {
     pub keys: u64,
     /// Versions, deletions included.
     pub versions: u64,
-    /// Frames of the log that were applied.
+    /// Frames of the WAL that were applied.
     pub frames: u64,
     /// Lost data, and the consequences.
     pub lost: Vec<Lost>,
@@ -47,19 +47,19 @@ pub struct SalvageReport {
 /// missing, empty, or left by a salvage that did not end. Revisions and versions stay; the new directory has ids of its
 /// own.
 ///
-/// All copied data matches its checksums. Frames of the log are applied up to the first that is corrupt, or that
+/// All copied data matches its checksums. Frames of the WAL are applied up to the first that is corrupt, or that
 /// depends on missing data. If a version is missing, older revisions count as compacted. If a key's newest version is
 /// missing, the key is left out, so that no old value is served as current.
 ///
-/// Memory: `cache_bytes`, and half of `recent_bytes` for sorting. Disk: the new directory, and a copy of `index`.
+/// Memory: `cache_bytes`, and half of `memtable_bytes` for sorting. Disk: the new directory, and a copy of `index`.
 /// Errors: `Io`, also if `to` contains anything else, with nothing touched; `Corrupt` if nothing can be read;
 /// `NoSpace`.
 pub fn salvage(from: &Path, to: &Path, options: &Options, environment: &Environment) -> Result<SalvageReport, Error> {
     run(from, to, options, environment, Revisions::Keep)
 }
 
-/// Like [`salvage`], for a store that has had clients. The first open of `to` raises the revision above all that they can
-/// have seen, and compacts the lower ones. Keys keep their revisions and versions.
+/// Like [`salvage`], for a store that has had clients. The first open of `to` raises the revision above all that they
+/// can have seen, and compacts the lower ones. Keys keep their revisions and versions.
 pub fn salvage_and_raise(
     from: &Path,
     to: &Path,
@@ -114,31 +114,31 @@ struct SalvageWork<'a> {
 
 impl SalvageWork<'_> {
     fn fill(&self, directory: &mut Directory) -> Result<SalvageReport, Error> {
-        let Salvaged { base, mut lost, whole, hollow, swept } = self.base(directory)?;
+        let Salvaged { db, mut lost, whole, hollow, swept } = self.db(directory)?;
         let members = (self.source.identity.member, directory.identity.member);
-        let flushed = base.reader()?.applied();
-        let first_of_log = lost.len();
-        let log = self.log(flushed, whole, &mut lost)?;
-        let unread_frames = lost.len() - first_of_log;
-        let lack = self.lack_at_end(log.as_ref())?;
+        let flushed = db.reader()?.applied();
+        let first_of_wal = lost.len();
+        let wal = self.wal(flushed, whole, &mut lost)?;
+        let unread_frames = lost.len() - first_of_wal;
+        let lack = self.lack_at_end(wal.as_ref())?;
         let hollow = Arc::new(hollow);
-        let (base, frames) = match log {
-            Some(log) if whole => self.replay(directory, base, log, &hollow, &mut lost)?,
-            _ => (Arc::new(base), 0),
+        let (db, frames) = match wal {
+            Some(wal) if whole => self.replay(directory, db, wal, &hollow, &mut lost)?,
+            _ => (Arc::new(db), 0),
         };
-        lost.extend(base.take_out(&hollow)?);
-        base.compact_swept(swept)?;
-        rename_alarms(&base, members)?;
+        lost.extend(db.take_out(&hollow)?);
+        db.compact_swept(swept)?;
+        rename_alarms(&db, members)?;
         if self.source.identity.replicated {
-            member::end_terms(&base)?;
+            member::end_terms(&db)?;
         }
         if self.revisions == Revisions::Raise {
-            raise::mark(&base, None, Position(0))?;
+            raise::mark(&db, None, Position(0))?;
         }
-        let snapshot = base.reader()?;
+        let snapshot = db.reader()?;
         let Applied { position, digest, revision, compacted, .. } = snapshot.applied();
         // The replay has saved the revisions before those frames.
-        for lost in lost.iter_mut().skip(first_of_log).take(unread_frames) {
+        for lost in lost.iter_mut().skip(first_of_wal).take(unread_frames) {
             lost.revisions = Some(behind(revision));
         }
         if let Some((what, reached)) = lack
@@ -149,144 +149,145 @@ impl SalvageWork<'_> {
             lost.push(Lost { table: "log", keys: None, revisions: Some(behind(revision)), what });
         }
         let fs = &self.environment.fs;
-        let id = directory.identity.log;
-        LocalLog::create_at(fs.clone(), &directory.log(), id, self.options.segment_bytes, position.next(), digest)?;
+        let id = directory.identity.wal;
+        LocalWal::create_at(fs.clone(), &directory.wal(), id, self.options.segment_bytes, position.next(), digest)?;
         let mut keys = 0;
         snapshot.scan(b"", None, RevisionPair::MAX, db::Tombstones::Uncompacted, &mut |_, _, version| {
             keys += u64::from(version != db::Version::Tombstone);
             true
         })?;
         // Every commit is self-contained, so skip the commit that redb makes on drop.
-        base.halt();
+        db.halt();
         directory.complete()?;
         Ok(SalvageReport { revision, compacted, keys, versions: snapshot.changes_stored(), frames, lost })
     }
 
-    /// Why the log may lack its last frames although it looks whole, and a revision that it had reached.
-    fn lack_at_end(&self, log: Option<&LocalLog>) -> Result<Option<(String, Revision)>, Error> {
-        match (self.source.log_end(), log) {
-            (Ok(Some(end)), Some(log)) => Ok(log_end::lack(log, end).map(|lack| (lack, end.revision))),
+    /// Why the WAL may lack its last frames although it looks whole, and a revision that it had reached.
+    fn lack_at_end(&self, wal: Option<&LocalWal>) -> Result<Option<(String, Revision)>, Error> {
+        match (self.source.wal_end(), wal) {
+            (Ok(Some(end)), Some(wal)) => Ok(wal_end::lack(wal, end).map(|lack| (lack, end.revision))),
             (Ok(_), _) => Ok(None),
             (Err(error @ Error::Corrupt { .. }), _) => Ok(Some((error.to_string(), Revision::FIRST))),
             (Err(error), _) => Err(error),
         }
     }
 
-    /// Salvages base. Returns an empty base if no table is readable but the log still starts at position 1.
-    fn base(&self, directory: &Directory) -> Result<Salvaged, Error> {
+    /// Salvages the database file. Returns an empty database file if no table is readable but the WAL still starts at
+    /// position 1.
+    fn db(&self, directory: &Directory) -> Result<Salvaged, Error> {
         let fs = &self.environment.fs;
         let cache_bytes = self.options.cache_bytes;
         let target = SalvageTarget {
             fs,
             dir: directory.path(),
-            file: &directory.base(),
+            file: &directory.db(),
             cache_bytes,
-            sort_bytes: self.options.recent_bytes / 2,
+            sort_bytes: self.options.memtable_bytes / 2,
             now_ms: self.environment.clock.wall_ms(),
         };
-        let error = match db::salvage(&CorruptBase::new(fs, self.source.base(), cache_bytes), &target) {
+        let error = match db::salvage(&CorruptDb::new(fs, self.source.db(), cache_bytes), &target) {
             Err(error @ Error::Corrupt { .. }) => error,
             done => return done,
         };
         let beginning = Held { position: Position(0), digest: Digest::default() };
-        if self.open_read_only(beginning).is_ok_and(|(log, _)| log.first() == Position(1) && log.end() > Position(1)) {
-            let base = Base::create(fs, &directory.base(), cache_bytes)?;
+        if self.open_read_only(beginning).is_ok_and(|(wal, _)| wal.first() == Position(1) && wal.end() > Position(1)) {
+            let db = Db::create(fs, &directory.db(), cache_bytes)?;
             let what = format!("no table can be read, the log has everything from the beginning on: {error}");
             let lost = vec![Lost { table: "base", keys: None, revisions: None, what }];
-            return Ok(Salvaged { base, lost, whole: true, hollow: Hollow::default(), swept: Revision::FIRST });
+            return Ok(Salvaged { db, lost, whole: true, hollow: Hollow::default(), swept: Revision::FIRST });
         }
         let Error::Corrupt { place, reason } = error else { return Err(error) };
         let advice = "no table can be read, and the log does not go back to the beginning: restore a snapshot";
         Err(Error::corrupt(place, format!("{reason}; {advice}")))
     }
 
-    /// Opens the intact part of the log after `flushed`. Also returns the corruption that ends this part, if any.
-    fn open_read_only(&self, flushed: Held) -> Result<(LocalLog, Option<Error>), Error> {
+    /// Opens the intact part of the WAL after `flushed`. Also returns the corruption that ends this part, if any.
+    fn open_read_only(&self, flushed: Held) -> Result<(LocalWal, Option<Error>), Error> {
         let fs = ReadOnlyFs::over(&self.environment.fs);
-        let dir = self.source.log();
-        let id = self.source.identity.log;
+        let dir = self.source.wal();
+        let id = self.source.identity.wal;
         if self.source.identity.replicated {
-            return Err(Error::LogMismatch {
+            return Err(Error::WalMismatch {
                 position: flushed.position,
                 reason: "a salvage does not read the log of a member".into(),
             });
         }
-        match LocalLog::open_read_only(fs.clone(), &dir, id) {
-            Ok(log) => Ok((log, None)),
+        match LocalWal::open_read_only(fs.clone(), &dir, id) {
+            Ok(wal) => Ok((wal, None)),
             Err(corruption @ Error::Corrupt { .. }) => {
-                LocalLog::open_read_only_behind(fs.clone(), &dir, id, (flushed, corruption))
+                LocalWal::open_read_only_behind(fs.clone(), &dir, id, (flushed, corruption))
             }
             Err(error) => Err(error),
         }
     }
 
-    /// Returns the log, limited to its usable frames, and adds the other frames to `lost`.
-    fn log(&self, applied: Applied, whole: bool, lost: &mut Vec<Lost>) -> Result<Option<LocalLog>, Error> {
+    /// Returns the WAL, limited to its usable frames, and adds the other frames to `lost`.
+    fn wal(&self, applied: Applied, whole: bool, lost: &mut Vec<Lost>) -> Result<Option<LocalWal>, Error> {
         let Applied { position, digest, revision, .. } = applied;
         let revisions = Some(behind(revision));
         let mut lose = |what: String| lost.push(Lost { table: "log", keys: None, revisions, what });
-        let (mut log, stop) = match self.open_read_only(Held { position, digest }) {
+        let (mut wal, stop) = match self.open_read_only(Held { position, digest }) {
             Ok(found) => found,
-            Err(error @ (Error::Corrupt { .. } | Error::LogMismatch { .. })) => {
+            Err(error @ (Error::Corrupt { .. } | Error::WalMismatch { .. })) => {
                 lose(format!("all frames behind position {position}: {error}"));
                 return Ok(None);
             }
             Err(error) => return Err(error),
         };
-        if log.first() > position.next() || (log.end() <= position && position > Position(0)) {
-            lose(format!("it goes from position {} to {}, base ends at {position}", log.first(), log.end()));
+        if wal.first() > position.next() || (wal.end() <= position && position > Position(0)) {
+            lose(format!("it goes from position {} to {}, base ends at {position}", wal.first(), wal.end()));
             return Ok(None);
         }
-        let undecodable = on_a_large_stack(|| first_undecodable(&mut log, position.next()))??;
+        let undecodable = on_a_large_stack(|| first_undecodable(&mut wal, position.next()))??;
         if let Some((position, error)) = undecodable {
             lose(format!("frames from position {position} on: {error}"));
-            log.end_before(position);
+            wal.end_before(position);
         } else if let Some(error) = stop {
-            lose(format!("frames from position {} on: {error}", log.end()));
+            lose(format!("frames from position {} on: {error}", wal.end()));
         }
-        if !whole && log.end() > position.next() {
+        if !whole && wal.end() > position.next() {
             let first = position.next();
-            let last = log.end().0 - 1;
+            let last = wal.end().0 - 1;
             lose(format!("frames {first} to {last} are sound, and not applied: what they build on is missing"));
         }
-        Ok(Some(log))
+        Ok(Some(wal))
     }
 
-    /// Applies frames until one depends on a hollow version, then flushes. Returns base and the number of frames
-    /// applied.
+    /// Applies frames until one depends on a hollow version, then flushes. Returns the database file and the number of
+    /// frames applied.
     fn replay(
         &self,
         directory: &Directory,
-        base: Base,
-        mut log: LocalLog,
+        db: Db,
+        mut wal: LocalWal,
         hollow: &Arc<Hollow>,
         lost: &mut Vec<Lost>,
-    ) -> Result<(Arc<Base>, u64), Error> {
-        let mut state = State::new(base.small_tables()?);
+    ) -> Result<(Arc<Db>, u64), Error> {
+        let mut state = State::new(db.small_tables()?);
         let before = state.applied.position;
-        let sources = Sources { hollow: Some(Arc::clone(hollow)), ..Sources::of_base(base.reader()?) };
+        let sources = Sources { hollow: Some(Arc::clone(hollow)), ..Sources::of_db(db.reader()?) };
         let path = directory.ballast();
         let member = directory.identity.member;
         let none = Ballast::open(&self.environment.fs, &path, 0);
         let none = none.map_err(|error| Error::io(format!("opening {}", path.display()), &error))?;
-        let volume = DataVolume::new(&self.environment.fs, directory.base(), member, Arc::new(none));
-        let disk = DiskUse::new(Limits::new(self.options, LogKind::Local), &base, log.size_bytes());
+        let volume = DataVolume::new(&self.environment.fs, directory.db(), member, Arc::new(none));
+        let disk = DiskUse::new(Limits::new(self.options, WalKind::Local), &db, wal.size_bytes());
         let head = Published::new(&state, volume.member, sources, disk);
         let clock = self.environment.clock.clone();
-        let shared = Shared::new(head, self.options, Sequencer::Local, clock, Meters::default(), volume, base);
+        let shared = Shared::new(head, self.options, Sequencer::Local, clock, Meters::default(), volume, db);
         let bounds = Bounds {
-            bytes: self.options.recent_bytes,
-            changes: self.options.recent_changes,
+            bytes: self.options.memtable_bytes,
+            changes: self.options.memtable_changes,
             batch_bytes: self.options.batch_bytes,
         };
-        let replayed = on_a_large_stack(|| replay::all(&shared, &mut state, &mut log, bounds))?;
+        let replayed = on_a_large_stack(|| replay::all(&shared, &mut state, &mut wal, bounds))?;
         let frames = state.applied.position.0 - before.0;
         match (replayed, hollow.needed()) {
             (Err(Error::Corrupt { .. }), Some(needed)) => {
                 // The earlier commands of the failing frame were applied.
                 state.applied.position = state.applied.position.next();
                 let first = state.applied.position;
-                let last = log.end().0 - 1;
+                let last = wal.end().0 - 1;
                 let revision = state.applied.revision;
                 let what = format!("frames {first} to {last} are sound, and not applied from there on: {needed}");
                 lost.push(Lost { table: "log", keys: None, revisions: Some(behind(revision)), what });
@@ -294,7 +295,7 @@ impl SalvageWork<'_> {
             (replayed, _) => drop(replayed?),
         }
         replay::flush_all(&shared, &state)?;
-        Ok((shared.base(), frames))
+        Ok((shared.db(), frames))
     }
 }
 
@@ -304,8 +305,8 @@ fn behind(revision: Revision) -> (Revision, Revision) {
 }
 
 /// The first frame at or after `from` with commands that cannot be decoded.
-fn first_undecodable(log: &mut LocalLog, from: Position) -> Result<Option<(Position, Error)>, Error> {
-    for frame in frames(log, from, Position(u64::MAX)) {
+fn first_undecodable(wal: &mut LocalWal, from: Position) -> Result<Option<(Position, Error)>, Error> {
+    for frame in frames(wal, from, Position(u64::MAX)) {
         let frame = frame?;
         if let Err(error) = commit::decode(&frame) {
             return Ok(Some((frame.position, error)));
@@ -315,17 +316,17 @@ fn first_undecodable(log: &mut LocalLog, from: Position) -> Result<Option<(Posit
 }
 
 /// Transfers the alarms of the old directory's member to the new member.
-fn rename_alarms(base: &Base, (old, new): (MemberId, MemberId)) -> Result<(), Error> {
-    let mut part = PartData { applied: base.reader()?.applied(), ..PartData::default() };
-    for (member, kind) in base.small_tables()?.alarms {
+fn rename_alarms(db: &Db, (old, new): (MemberId, MemberId)) -> Result<(), Error> {
+    let mut memtable = MemtableData { applied: db.reader()?.applied(), ..MemtableData::default() };
+    for (member, kind) in db.small_tables()?.alarms {
         if member == old {
-            part.alarms.insert((old, kind), false);
-            part.alarms.insert((new, kind), true);
+            memtable.alarms.insert((old, kind), false);
+            memtable.alarms.insert((new, kind), true);
         }
     }
-    if part.alarms.is_empty() {
+    if memtable.alarms.is_empty() {
         return Ok(());
     }
-    base.reserve(&part, Garbage::Leave)?;
-    base.flush(&part, Garbage::Leave).map(drop)
+    db.reserve(&memtable, Garbage::Leave)?;
+    db.flush(&memtable, Garbage::Leave).map(drop)
 }

@@ -4,21 +4,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::db::file::panics::catch_redb_panic;
-use crate::db::{self, BaseReader, CorruptBase};
+use crate::db::{self, CorruptDb, DbReader};
 use crate::dir::Directory;
 use crate::engine::commit;
 use crate::fs::{FileSystem, ReadOnlyFs};
-use crate::keyspace::lifecycle::log_end;
-use crate::keyspace::lifecycle::open::{check_log, on_a_large_stack};
+use crate::keyspace::lifecycle::open::{check_wal, on_a_large_stack};
+use crate::keyspace::lifecycle::wal_end;
 use crate::memtable::rows::Applied;
 use crate::model::error::Error;
 use crate::model::types::{Position, Revision};
-use crate::wal::{Held, LocalLog, Log, frames};
+use crate::wal::{Held, LocalWal, Wal, frames};
 
 /// The contents of a data directory, and its corruption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VerifyReport {
-    /// The revision of the database file; the log may have newer ones.
+    /// The revision of the database file; the WAL may have newer ones.
     pub revision: Revision,
     /// The compacted revision there.
     pub compacted: Revision,
@@ -26,40 +26,40 @@ pub struct VerifyReport {
     pub versions: u64,
     /// Rows of all its tables.
     pub rows: u64,
-    /// Good frames in the log.
+    /// Good frames in the WAL.
     pub frames: u64,
-    /// Frames in the log that are not in the database file yet.
+    /// Frames in the WAL that are not in the database file yet.
     pub ahead: u64,
     /// The bytes of a torn last frame, which a crash interrupted. It was never acknowledged, and the next start removes
     /// it.
     pub torn_bytes: u64,
-    /// The first corruption of the log and of the database file; empty if there is none.
+    /// The first corruption of the WAL and of the database file; empty if there is none.
     pub damage: Vec<Error>,
 }
 
 /// Checks a data directory and changes nothing. In the database file: each row against its checksum, each table against
-/// its totals, `index` against `history`, attached keys against leases. In the log: each frame and segment, the chain
+/// its totals, `index` against `changes`, attached keys against leases. In the WAL: each frame and segment, the chain
 /// of digests, and the commands that a start would apply.
 ///
-/// Cost: three reads of the database file, one of the log, and a lookup per row. Corruption is in the report. Errors if
+/// Cost: three reads of the database file, one of the WAL, and a lookup per row. Corruption is in the report. Errors if
 /// the directory cannot be checked: `Io`, also if another process has locked it or a newer release wrote its database
 /// file; `Corrupt` if its identity is corrupt or missing.
 pub fn verify(dir: &Path, fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Result<VerifyReport, Error> {
     let directory = Directory::open_read_only(fs, dir)?;
     // The file of a newer release is not corrupt.
-    CorruptBase::new(fs, directory.base(), cache_bytes).features()?;
+    CorruptDb::new(fs, directory.db(), cache_bytes).features()?;
     let mut report = VerifyReport::default();
-    let applied = verify_base(&mut report, fs, directory.base(), cache_bytes);
+    let applied = verify_db(&mut report, fs, directory.db(), cache_bytes);
     report.damage.iter_mut().for_each(|error| name_the_file(error, &directory));
     // The records of a member have positions of their own, and no commands.
     let replicated = directory.identity.replicated;
     match open_read_only(fs, &directory, applied.filter(|_| !replicated).map(held_by)) {
-        Ok(log) => {
-            report.damage.extend(log.recovery().damage.iter().cloned());
-            report.frames = log.recovery().frames;
-            report.torn_bytes = log.recovery().cut.map_or(0, |(_, bytes)| bytes);
+        Ok(wal) => {
+            report.damage.extend(wal.recovery().damage.iter().cloned());
+            report.frames = wal.recovery().frames;
+            report.torn_bytes = wal.recovery().cut.map_or(0, |(_, bytes)| bytes);
             let walked =
-                on_a_large_stack(|| if replicated { Ok(0) } else { walk(log, applied) }).and_then(|walked| walked);
+                on_a_large_stack(|| if replicated { Ok(0) } else { walk(wal, applied) }).and_then(|walked| walked);
             match walked {
                 Ok(ahead) => report.ahead = ahead,
                 Err(error) => report.damage.push(error),
@@ -72,18 +72,18 @@ pub fn verify(dir: &Path, fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Resul
 
 /// Puts the database file before a location that is only one of its tables.
 fn name_the_file(error: &mut Error, directory: &Directory) {
-    let base = directory.base().display().to_string();
-    let log = directory.log().display().to_string();
+    let db = directory.db().display().to_string();
+    let wal = directory.wal().display().to_string();
     if let Error::Corrupt { place, .. } = error
-        && !place.starts_with(&base)
-        && !place.starts_with(&log)
+        && !place.starts_with(&db)
+        && !place.starts_with(&wal)
     {
-        *place = format!("{base}, {place}");
+        *place = format!("{db}, {place}");
     }
 }
 
-/// Verifies base. Returns its applied state if `meta` is readable.
-fn verify_base(
+/// Verifies the database file. Returns its applied state if `meta` is readable.
+fn verify_db(
     report: &mut VerifyReport,
     fs: &Arc<dyn FileSystem>,
     file: PathBuf,
@@ -96,7 +96,7 @@ fn verify_base(
     let rows_path = file.clone();
     let pages_path = file;
     let numbers = catch_redb_panic(move || {
-        let snapshot = BaseReader::of_file(&of_meta, &path, cache_bytes)?;
+        let snapshot = DbReader::of_file(&of_meta, &path, cache_bytes)?;
         Ok((snapshot.applied(), (snapshot.changes_stored(), snapshot.rows())))
     });
     let (applied, (versions, rows)) = match numbers.and_then(|numbers| numbers) {
@@ -110,26 +110,26 @@ fn verify_base(
     report.compacted = applied.compacted;
     report.versions = versions;
     report.rows = rows;
-    let rows = catch_redb_panic(move || BaseReader::of_file(&of_rows, &rows_path, cache_bytes)?.verify());
+    let rows = catch_redb_panic(move || DbReader::of_file(&of_rows, &rows_path, cache_bytes)?.verify());
     let pages = || catch_redb_panic(move || db::check_pages(&of_pages, &pages_path, cache_bytes)).and_then(|done| done);
     // Row errors locate the corruption, so pages are checked only if all rows are intact.
     report.damage.extend(rows.and_then(|done| done).and_then(|()| pages()).err());
     Some(applied)
 }
 
-/// How far a database file in this state holds the log.
+/// How far a database file in this state holds the WAL.
 pub(crate) fn held_by(Applied { position, digest, .. }: Applied) -> Held {
     Held { position, digest }
 }
 
-/// The log, unless it ends too early. If its beginning is corrupt, the part that the database file lacks.
+/// The WAL, unless it ends too early. If its beginning is corrupt, the part that the database file lacks.
 pub(crate) fn open_read_only(
     fs: &Arc<dyn FileSystem>,
     directory: &Directory,
     flushed: Option<Held>,
-) -> Result<LocalLog, Error> {
-    let mut log = look_at_frames(fs, directory, flushed).map_err(|error| log_end::explain(fs, directory, error))?;
-    log_end::check(fs, directory, &mut log).map(|()| log)
+) -> Result<LocalWal, Error> {
+    let mut wal = look_at_frames(fs, directory, flushed).map_err(|error| wal_end::explain(fs, directory, error))?;
+    wal_end::check(fs, directory, &mut wal).map(|()| wal)
 }
 
 /// The same without a look at the record of its end.
@@ -137,28 +137,28 @@ pub(crate) fn look_at_frames(
     fs: &Arc<dyn FileSystem>,
     directory: &Directory,
     flushed: Option<Held>,
-) -> Result<LocalLog, Error> {
-    let dir = directory.log();
-    let id = directory.identity.log;
-    let log = LocalLog::open_read_only(ReadOnlyFs::over(fs), &dir, id);
-    match (log, flushed) {
+) -> Result<LocalWal, Error> {
+    let dir = directory.wal();
+    let id = directory.identity.wal;
+    let wal = LocalWal::open_read_only(ReadOnlyFs::over(fs), &dir, id);
+    match (wal, flushed) {
         (Err(damage @ Error::Corrupt { .. }), Some(flushed)) => {
-            let (log, stop) = LocalLog::open_read_only_behind(ReadOnlyFs::over(fs), &dir, id, (flushed, damage))?;
-            stop.map_or(Ok(log), Err)
+            let (wal, stop) = LocalWal::open_read_only_behind(ReadOnlyFs::over(fs), &dir, id, (flushed, damage))?;
+            stop.map_or(Ok(wal), Err)
         }
-        (log, _) => log,
+        (wal, _) => wal,
     }
 }
 
-/// Checks the digest chain up to the position of base and decodes the later frames. Returns their number.
-fn walk(mut log: LocalLog, applied: Option<Applied>) -> Result<u64, Error> {
-    let mut next = log.first();
+/// Checks the digest chain up to the position of the database file and decodes the later frames. Returns their number.
+fn walk(mut wal: LocalWal, applied: Option<Applied>) -> Result<u64, Error> {
+    let mut next = wal.first();
     if let Some(applied) = applied {
-        check_log(&mut log, applied.position, applied.digest)?;
+        check_wal(&mut wal, applied.position, applied.digest)?;
         next = applied.position.next();
     }
     let mut ahead = 0;
-    for frame in frames(&mut log, next, Position(u64::MAX)) {
+    for frame in frames(&mut wal, next, Position(u64::MAX)) {
         let frame = frame?;
         commit::decode(&frame).map_err(|error| undecodable(frame.position, error))?;
         ahead += 1;
@@ -167,5 +167,5 @@ fn walk(mut log: LocalLog, applied: Option<Applied>) -> Result<u64, Error> {
 }
 
 fn undecodable(position: Position, error: Error) -> Error {
-    Error::LogMismatch { position, reason: error.to_string() }
+    Error::WalMismatch { position, reason: error.to_string() }
 }

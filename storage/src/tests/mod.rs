@@ -117,8 +117,8 @@ fn dir() -> PathBuf {
 /// Limits so small that everything happens often.
 fn small() -> Options {
     Options {
-        recent_bytes: 64 << 10,
-        recent_changes: 100,
+        memtable_bytes: 64 << 10,
+        memtable_changes: 100,
         cache_bytes: 1 << 20,
         segment_bytes: 64 << 10,
         queue_commands: 1000,

@@ -71,7 +71,7 @@ fn crash_before_the_flush() -> Vec<Block> {
     let disk = disk.crash(CrashStyle::KeepNone, 1);
     let mut block = vec![format!("meta      flushed revision {}", flushed_revision(&disk))];
     block.extend(index_rows(&disk));
-    block.extend(history_rows(&disk));
+    block.extend(change_rows(&disk));
 
     let restarted = open(&disk);
     block.push(String::new());
@@ -182,7 +182,7 @@ fn stored_versions(disk: &SimFs, compacted: i64) -> String {
 }
 
 fn rows(disk: &SimFs) -> Block {
-    [index_rows(disk), history_rows(disk)].concat()
+    [index_rows(disk), change_rows(disk)].concat()
 }
 
 /// Puts a table's name in front of its first line, and indents the others.
@@ -260,7 +260,7 @@ fn run_of_versions(oldest: i64, mut row: RowBytes<'_>) -> Block {
     lines
 }
 
-fn history_rows(disk: &SimFs) -> Block {
+fn change_rows(disk: &SimFs) -> Block {
     let mut lines = Vec::new();
     for (key, payload) in table(disk, "history") {
         let (mut key, mut row) = (RowBytes(&key), RowBytes(&payload));
@@ -284,7 +284,7 @@ fn history_rows(disk: &SimFs) -> Block {
     labelled("history", lines)
 }
 
-// The first byte of a payload, as `base/schema/layout` documents it. A 3 differs between `index` and `history`.
+// The first byte of a payload, as `db/schema/layout` documents it. A 3 differs between `index` and `changes`.
 const TOMBSTONE: u8 = 0;
 const INLINE: u8 = 1;
 const RUN: u8 = 3;

@@ -27,8 +27,8 @@ pub type ReadIndex = Pin<Box<dyn Future<Output = Result<Position, Error>> + Send
 
 /// The other members of a shared log.
 ///
-/// `Log::read` of such a log gives only frames that can never change, with the same bytes on every member. The first
-/// frame of each term has [`FrameHeader::of_term`]. The keyspace never calls `Log::append`.
+/// `Wal::read` of such a log gives only frames that can never change, with the same bytes on every member. The first
+/// frame of each term has [`FrameHeader::of_term`]. The keyspace never calls `Wal::append`.
 pub trait Colleagues: Debug + Send + Sync {
     /// Term and leader now.
     fn standing(&self) -> Standing;
@@ -36,7 +36,7 @@ pub trait Colleagues: Debug + Send + Sync {
     fn starts(&self) -> u64;
     /// Sets the function to call when the log's end or the standing changes. Called once.
     fn on_change(&self, wake: Box<dyn Fn() + Send + Sync>);
-    /// Hands a frame over, without waiting. It comes back through `Log::read` once, several times, or never.
+    /// Hands a frame over, without waiting. It comes back through `Wal::read` once, several times, or never.
     fn propose(&self, frame: Bytes);
     /// Drops the frames that were handed over, and have not left this member yet.
     fn withdraw_proposals(&self) {}

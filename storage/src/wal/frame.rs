@@ -7,8 +7,8 @@
 //!      6     2  reserved, zero
 //!      8     4  length of the whole frame in bytes, with header and last checksum
 //!     12     4  number of records
-//!     16     8  log id               (stamped by the log)
-//!     24     8  position             (stamped by the log)
+//!     16     8  log id               (stamped by the WAL)
+//!     24     8  position             (stamped by the WAL)
 //!     32     8  member
 //!     40     8  generation of the member: one more per process
 //!     48     8  writer
@@ -25,19 +25,19 @@
 //! the first 6 bytes or the header's checksum needs another magic.
 //!
 //! A frame is atomic. The last checksum covers all its records, so a replay applies all of them or none. The writer
-//! fills in the records, and the log then *stamps* the frame with its id, the position and the checksums.
+//! fills in the records, and the WAL then *stamps* the frame with its id, the position and the checksums.
 
 use bytes::Bytes;
 
 use crate::model::error::Error;
 use crate::model::fields::Fields;
-use crate::model::types::{Digest, LogId, MemberId, Position, WriterId};
+use crate::model::types::{Digest, MemberId, Position, WalId, WriterId};
 
 /// The bytes of a frame's header.
 pub const HEADER_LEN: usize = 100;
 /// The largest frame in bytes, header and checksums included.
 pub const MAX_FRAME_LEN: usize = 4 << 20;
-/// The largest frame that `Log::append_large` takes, in bytes.
+/// The largest frame that `Wal::append_large` takes, in bytes.
 pub const LARGE_FRAME_LEN_MAX: usize = 192 << 20;
 
 pub(super) const MAGIC: [u8; 4] = *b"SPF1";
@@ -49,7 +49,7 @@ pub(crate) const RECORD_HEAD_LEN: usize = 5;
 
 const LENGTH_AT: usize = 8;
 const RECORDS_AT: usize = 12;
-const LOG_AT: usize = 16;
+const WAL_AT: usize = 16;
 const POSITION_AT: usize = 24;
 const MEMBER_AT: usize = 32;
 pub(super) const HEADER_CRC_AT: usize = HEADER_LEN - CRC_LEN;
@@ -105,7 +105,7 @@ pub struct Frame {
     /// The fields that the writer supplied.
     pub header: FrameHeader,
     /// Which log it was stamped for.
-    pub log: LogId,
+    pub wal: WalId,
     /// The position it was stamped with.
     pub position: Position,
     /// Its records, in order.
@@ -189,13 +189,13 @@ impl FrameBuffer {
         self.records == 0
     }
 
-    /// Fills in the log id, the position, the length and the checksums. A frame may be stamped again, for another
+    /// Fills in the WAL id, the position, the length and the checksums. A frame may be stamped again, for another
     /// position.
-    pub fn stamp(&mut self, log: LogId, position: Position) -> &[u8] {
+    pub fn stamp(&mut self, wal: WalId, position: Position) -> &[u8] {
         self.bytes.truncate(self.end);
         self.fill(LENGTH_AT, &to_u32(self.len()).to_le_bytes());
         self.fill(RECORDS_AT, &self.records.to_le_bytes());
-        self.fill(LOG_AT, &log.0.to_le_bytes());
+        self.fill(WAL_AT, &wal.0.to_le_bytes());
         self.fill(POSITION_AT, &position.0.to_le_bytes());
 
         let covered = self.bytes.get(..HEADER_CRC_AT).expect("a frame has its whole header");
@@ -231,7 +231,7 @@ fn to_u32(length: usize) -> u32 {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FrameHead {
     pub(super) header: FrameHeader,
-    pub(super) log: LogId,
+    pub(super) wal: WalId,
     pub(super) position: Position,
     /// The length of the whole frame, at most `LARGE_FRAME_LEN_MAX`.
     pub(super) len: usize,
@@ -265,7 +265,7 @@ fn head_fields(covered: &[u8]) -> Result<Result<FrameHead, String>, Error> {
     let reserved = rest.le_u16()?;
     let len = rest.le_u32()?;
     let records = rest.le_u32()?;
-    let log = LogId(rest.le_u64()?);
+    let wal = WalId(rest.le_u64()?);
     let position = Position(rest.le_u64()?);
     let header = FrameHeader {
         member: MemberId(rest.le_u64()?),
@@ -287,7 +287,7 @@ fn head_fields(covered: &[u8]) -> Result<Result<FrameHead, String>, Error> {
     if !(HEADER_LEN + CRC_LEN..=LARGE_FRAME_LEN_MAX).contains(&len) {
         return Ok(Err(format!("a frame of {len} bytes, at most {LARGE_FRAME_LEN_MAX} are allowed")));
     }
-    Ok(Ok(FrameHead { header, log, position, len, records }))
+    Ok(Ok(FrameHead { header, wal, position, len, records }))
 }
 
 /// Verifies a whole frame without keeping its records.
@@ -303,7 +303,7 @@ fn decode_frame(bytes: &Bytes) -> Result<Frame, String> {
     let body = body(bytes, &head)?;
     let mut records = Vec::new();
     walk(body, &head, |kind, payload| records.push(Record { kind, payload: bytes.slice_ref(payload) }))?;
-    Ok(Frame { header: head.header, log: head.log, position: head.position, records })
+    Ok(Frame { header: head.header, wal: head.wal, position: head.position, records })
 }
 
 /// Verifies the frame's length and final checksum, and returns the bytes of its records.

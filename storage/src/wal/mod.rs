@@ -1,12 +1,12 @@
 //! The write-ahead log (WAL): makes frames durable, and reads them back.
 //!
-//! A *frame* (`frame.rs`) is a batch of commands with one position in the log. `Log::append` returns after the frame's
-//! fsync, so from then on the frame survives a crash. The log never interprets a command.
+//! A *frame* (`frame.rs`) is a batch of commands with one position in the WAL. `Wal::append` returns after the frame's
+//! fsync, so from then on the frame survives a crash. The WAL never interprets a command.
 //!
 //! `local/` is a single node's WAL: a folder of *segment* files. `local/append.rs` writes a frame, and
-//! `local/growth.rs` sizes segments by the load. Once a flush has covered a segment, the log reuses or deletes it, or
-//! keeps it as a *value file* if the database file points to large values in it. A cluster implements `Log` with Raft's
-//! log, and `memory/` is a log for tests.
+//! `local/growth.rs` sizes segments by the load. Once a flush has covered a segment, the WAL reuses or deletes it, or
+//! keeps it as a *value file* if the database file points to large values in it. A cluster implements `Wal` with Raft's
+//! log, and `memory/` is a WAL for tests.
 //!
 //! # After a crash
 //!
@@ -17,13 +17,13 @@
 //! | a torn last frame | cuts it off: no caller had a reply for it |
 //! | corruption only in frames that are flushed already | reports it, and goes on (`local/skip_corruption.rs`) |
 //! | other corruption | refuses to start |
-//! | a log that ends before its recorded end (`local/end_file.rs`) | refuses to start |
+//! | a WAL that ends before its recorded end (`local/end_file.rs`) | refuses to start |
 //!
 //! Repairs wait in memory until the replay has succeeded (`fs/deferred.rs`), so a refused start repairs nothing.
 //! `docs/design/durability.md` lists every case.
 //!
-//! While the keyspace is open, its *monitor* thread (`keyspace/lifecycle/monitor.rs`) records the log's end, and checks
-//! for deleted files. The log repairs itself (`local/repair.rs`). Without its directory the keyspace fails, but stays
+//! While the keyspace is open, its *monitor* thread (`keyspace/lifecycle/monitor.rs`) records the WAL's end, and checks
+//! for deleted files. The WAL repairs itself (`local/repair.rs`). Without its directory the keyspace fails, but stays
 //! readable.
 
 use std::sync::Arc;
@@ -32,7 +32,7 @@ use bytes::Bytes;
 
 use crate::memtable::rows::ValueLocation;
 use crate::model::error::Error;
-use crate::model::types::{Digest, LogId, Position};
+use crate::model::types::{Digest, Position, WalId};
 use crate::wal::frame::FrameBuffer;
 
 mod colleagues;
@@ -48,18 +48,18 @@ pub use local::spare_descriptors::keep_value_files_open;
 #[doc(hidden)]
 pub use local::{DirectoryLoss, WalRefusal};
 pub(crate) use local::{
-    EndFile, FrameMark, LONG, LogCorruption, LogEnd, LogScrub, MIXED_COPIES, Naming, OpenFiles, SETTLE_INTERVAL,
-    SegmentPin, ValueFiles, ValuePointer, ValueReader,
+    EndFile, FrameMark, LONG, MIXED_COPIES, Naming, OpenFiles, SETTLE_INTERVAL, SegmentPin, ValueFiles, ValuePointer,
+    ValueReader, WalCorruption, WalEnd, WalScrub,
 };
-pub use local::{FrameReader, Held, LocalLog, Recovery};
-pub use memory::{MemoryLog, Trick};
+pub use local::{FrameReader, Held, LocalWal, Recovery};
+pub use memory::{MemoryWal, Trick};
 
-/// Bytes of frames that are read from a log at once.
+/// Bytes of frames that are read from a WAL at once.
 pub(crate) const READ_BYTES: usize = 4 << 20;
 
-/// Iterates over the frames from `from` to `to`, inclusive. Errors: as `Log::read`; an error ends the iteration.
+/// Iterates over the frames from `from` to `to`, inclusive. Errors: as `Wal::read`; an error ends the iteration.
 pub(crate) fn frames(
-    log: &mut dyn Log,
+    wal: &mut dyn Wal,
     from: Position,
     to: Position,
 ) -> impl Iterator<Item = Result<StoredFrame, Error>> {
@@ -68,7 +68,7 @@ pub(crate) fn frames(
     let mut failed = false;
     std::iter::from_fn(move || {
         if read.as_slice().is_empty() && next <= to && !failed {
-            match log.read(next, READ_BYTES) {
+            match wal.read(next, READ_BYTES) {
                 Ok(frames) => read = frames.into_iter(),
                 Err(error) => {
                     failed = true;
@@ -85,25 +85,25 @@ pub(crate) fn frames(
 /// Why a frame was not appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AppendError {
-    /// The answer was lost: the frame may or may not be in the log.
+    /// The answer was lost: the frame may or may not be in the WAL.
     Unknown,
     /// No space; nothing was written.
     Full,
-    /// The frame exceeds the log's limit; nothing was written.
+    /// The frame exceeds the WAL's limit; nothing was written.
     TooLarge {
         /// The frame's size in bytes.
         size: usize,
         /// The largest size allowed.
         limit: usize,
     },
-    /// The log has failed permanently.
+    /// The WAL has failed permanently.
     Final(Error),
 }
 
-/// A frame as the log stores it: all of its bytes, header to checksum.
+/// A frame as the WAL stores it: all of its bytes, header to checksum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredFrame {
-    /// Its position in the log.
+    /// Its position in the WAL.
     pub position: Position,
     /// Its bytes, the checksums verified.
     pub bytes: Bytes,
@@ -128,28 +128,28 @@ impl FramePlace {
     }
 }
 
-/// A durable sequence of frames. The interface does not assume that the log is on this machine.
-pub trait Log: Send {
+/// A durable sequence of frames. The interface does not assume that the WAL is on this machine.
+pub trait Wal: Send {
     /// Which log this is.
-    fn id(&self) -> LogId;
+    fn id(&self) -> WalId;
     /// The lowest position that can be read; equals `end` for an empty log.
     fn first(&self) -> Position;
     /// A starting point for recomputing the digest chain: a position, and the digest of all frames before it.
     ///
-    /// It is the nearest position at or below `position` whose digest the log knows without reading frames, or else
+    /// It is the nearest position at or below `position` whose digest the WAL knows without reading frames, or else
     /// `first`.
     fn digest_near(&self, position: Position) -> Option<(Position, Digest)>;
     /// The position that the next frame gets, as far as known.
     fn end(&self) -> Position;
-    /// Stamps the frame with the log's id and its position, appends it and makes it durable. The buffer keeps the
+    /// Stamps the frame with the WAL's id and its position, appends it and makes it durable. The buffer keeps the
     /// stamp. `digest` is the chain's value before the frame, for the header of a new segment.
     fn append(&mut self, frame: &mut FrameBuffer, digest: Digest) -> Result<Position, AppendError>;
-    /// Appends a frame that is larger than [`frame::MAX_FRAME_LEN`]. A log without support for that returns `TooLarge`.
+    /// Appends a frame that is larger than [`frame::MAX_FRAME_LEN`]. A WAL without support for that returns `TooLarge`.
     fn append_large(&mut self, frame: &mut FrameBuffer, _digest: Digest) -> Result<Position, AppendError> {
         Err(AppendError::TooLarge { size: frame.len(), limit: frame::MAX_FRAME_LEN })
     }
     /// The location of the last appended frame, if its large values may stay there after a flush. With `None`, the
-    /// flush copies them. Only the log that a keyspace opens in its own directory keeps value files.
+    /// flush copies them. Only the WAL that a keyspace opens in its own directory keeps value files.
     fn last_appended(&self) -> Option<FramePlace> {
         None
     }
@@ -159,12 +159,12 @@ pub trait Log: Send {
         None
     }
     /// Reads the frames from `from` on, in order, up to about `max_bytes` in total. Returns at least one frame unless
-    /// `from` is at or beyond the end. Errors: `LogMismatch` below `first`.
+    /// `from` is at or beyond the end. Errors: `WalMismatch` below `first`.
     fn read(&mut self, from: Position, max_bytes: usize) -> Result<Vec<StoredFrame>, Error>;
     /// Discards the oldest segment if all its frames are below `below`. Returns true if the next one can be discarded
     /// too. Each call handles one segment, because that blocks appends for some milliseconds.
     fn trim(&mut self, below: Position) -> Result<bool, Error>;
-    /// Frees some of the disk space that the log keeps only for speed; frames below `below` are no longer needed.
+    /// Frees some of the disk space that the WAL keeps only for speed; frames below `below` are no longer needed.
     /// Returns true if more may be freed. `digest` is the chain's final value, for the header of a new segment.
     fn release(&mut self, below: Position, digest: Digest) -> Result<bool, Error> {
         let _ = (below, digest);
@@ -174,7 +174,7 @@ pub trait Log: Send {
     /// deletes each once its frames are no longer needed.
     ///
     /// Call this repeatedly, until it returns true: then no such file is left. `digest` is the chain's final value.
-    /// Errors: `NoSpace`; `Io`, also from a log that cannot be erased.
+    /// Errors: `NoSpace`; `Io`, also from a WAL that cannot be erased.
     fn erase(&mut self, below: Position, digest: Digest) -> Result<bool, Error> {
         let _ = (below, digest);
         Err(Error::Io { doing: "erasing the log".into(), reason: "this kind of log cannot be erased".into() })
@@ -186,7 +186,7 @@ pub trait Log: Send {
         let _ = digest;
         Ok(())
     }
-    /// The log's size on disk.
+    /// The WAL's size on disk.
     fn size_bytes(&self) -> u64;
     /// The other members, if the log is shared.
     fn colleagues(&self) -> Option<Arc<dyn Colleagues>> {

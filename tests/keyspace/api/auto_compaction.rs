@@ -123,7 +123,7 @@ fn the_file_shrinks_after_a_deletion() {
     }
     put(&keyspace, "quiet", "stays");
     keyspace.flush().unwrap();
-    let full = keyspace.status().base_bytes;
+    let full = keyspace.status().db_bytes;
     let deleted = keyspace.delete_range(DeleteRange::prefix("old/").unwrap()).wait().unwrap().revision;
 
     // Sweep and copy rest in proportion to their duration, so the clock stands still for them.
@@ -135,7 +135,7 @@ fn the_file_shrinks_after_a_deletion() {
     let without_copy = files();
     eventually(|| {
         machine.pass(&keyspace, u64::from(files() == without_copy));
-        keyspace.auto_compaction_stats().defragmentations > 0 && keyspace.status().base_bytes < full / 2
+        keyspace.auto_compaction_stats().defragmentations > 0 && keyspace.status().db_bytes < full / 2
     });
     assert_eq!(keyspace.count_keys(), Ok(301));
 }

@@ -105,7 +105,7 @@ fn a_revision_that_is_not_stored_gives_one_error() {
     keyspace.wait_swept(newest).unwrap();
 
     let at = |revision: i64| keyspace.scan_prefix("").at_revision(revision).collect::<Vec<_>>();
-    assert_eq!(at(2), [Err(Error::Compacted { asked: 2, floor: 3 })]);
+    assert_eq!(at(2), [Err(Error::Compacted { asked: 2, compacted: 3 })]);
     assert_eq!(at(4), [Err(Error::Future { asked: 4, current: 3 })]);
     assert_eq!(idle.collect::<Vec<_>>(), at(2));
 }

@@ -11,7 +11,7 @@ use storage::{DeleteRange, Error, Key, KeyRange, Keyspace, RangeRequest, Revisio
 use super::{Checked, open, put, tiny, verify_directory};
 
 pub fn suite(scope: &Arc<Scope>, seed: u64) -> Checked {
-    swept_no_further_than_base(scope)?;
+    swept_no_further_than_db(scope)?;
     deleted_for_good()?;
     deleted_at_the_floor()?;
     (0..6).try_for_each(|round| at_random(&mut Rng::new(seed.wrapping_mul(6).wrapping_add(round))))
@@ -23,7 +23,7 @@ fn delete(keyspace: &Keyspace, key: &str) -> Result<(), Error> {
 }
 
 /// Everything is compacted, but only a part of it is in base: the sweep goes as far as that.
-fn swept_no_further_than_base(scope: &Scope) -> Checked {
+fn swept_no_further_than_db(scope: &Scope) -> Checked {
     let disk = SimFs::new();
     let keyspace = open(&disk, tiny())?;
     // Few enough for one step, however small.

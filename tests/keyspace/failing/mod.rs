@@ -77,7 +77,7 @@ const DIR: &str = "/keyspace";
 /// Everything as small as it can be: one command a frame, one in the queue, four changes a part, eight frames a segment.
 fn tiny() -> Options {
     Options {
-        recent_changes: 8,
+        memtable_changes: 8,
         cache_bytes: 64 << 10,
         segment_bytes: 8 << 10,
         queue_commands: 1,

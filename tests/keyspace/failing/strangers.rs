@@ -6,8 +6,8 @@ use std::sync::Arc;
 use kit::Rng;
 use storage::failpoints::Scope;
 use storage::fs::sim::SimFs;
-use storage::wal::MemoryLog;
-use storage::{Error, Keyspace, LogId, Options, Position, Revision};
+use storage::wal::MemoryWal;
+use storage::{Error, Keyspace, Options, Position, Revision, WalId};
 
 use super::{Checked, DIR, environment, open, put, tiny};
 use crate::harness::environment::never_flushing;
@@ -19,13 +19,13 @@ pub fn suite(_: &Arc<Scope>, seed: u64) -> Checked {
     [0, 1].into_iter().try_for_each(|more| another_future(&mut rng, more))
 }
 
-fn open_with(disk: &SimFs, log: &MemoryLog, options: Options) -> Result<Keyspace, Error> {
-    Keyspace::open_with_log(Path::new(DIR), options, environment(disk, &Arc::default()), Box::new(log.clone()))
+fn open_with(disk: &SimFs, log: &MemoryWal, options: Options) -> Result<Keyspace, Error> {
+    Keyspace::open_with_wal(Path::new(DIR), options, environment(disk, &Arc::default()), Box::new(log.clone()))
 }
 
 /// Answers are lost, frames delayed and repeated: each write is there once.
 fn bad_day(rng: &mut Rng) -> Checked {
-    let (disk, log) = (SimFs::new(), MemoryLog::new(LogId(7)));
+    let (disk, log) = (SimFs::new(), MemoryWal::new(WalId(7)));
     log.chaos(rng.number(), 40);
     let mut keyspace = open_with(&disk, &log, tiny())?;
     let mut acknowledged = Vec::new();
@@ -64,7 +64,7 @@ fn stored(keyspace: &Keyspace) -> Result<Vec<(Revision, String)>, Error> {
 
 /// A frame beyond the database file becomes another one.
 fn rewritten(rng: &mut Rng) -> Checked {
-    let (disk, log) = (SimFs::new(), MemoryLog::new(LogId(7)));
+    let (disk, log) = (SimFs::new(), MemoryWal::new(WalId(7)));
     let keyspace = open_with(&disk, &log, never_flushing())?;
     for _ in 0..10 {
         put(&keyspace, "key", "value")?;
@@ -100,7 +100,7 @@ fn another_future(rng: &mut Rng, more: u64) -> Checked {
 
 fn refused(opened: Result<Keyspace, Error>) -> Checked {
     match opened {
-        Err(Error::LogMismatch { .. }) => Ok(()),
+        Err(Error::WalMismatch { .. }) => Ok(()),
         other => Err(format!("history was rewritten, and it opens: {:?}", other.err()).into()),
     }
 }

@@ -13,9 +13,9 @@ use super::life::Life;
 /// Where a failed call is told to the caller and the keyspace goes on: nothing was begun, or it concerns a copy.
 const SURVIVED: [Point; 19] = [
     Point::Creating,
-    Point::OpenLog,
+    Point::OpenWal,
     Point::CutTail,
-    Point::OpenBase,
+    Point::OpenDb,
     Point::Replay,
     Point::ReplayFrame,
     Point::Start,

@@ -186,7 +186,10 @@ fn a_directory_with_kept_history_opens_with_its_floors() {
     copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/file5"), &dir);
     let keyspace = open(&dir);
     let view = keyspace.history();
-    assert_eq!(["kept", "forgotten", "/registry/leases/a"].map(|key| view.floor_of(key.as_bytes()).0), [1, 7, 7]);
+    assert_eq!(
+        ["kept", "forgotten", "/registry/leases/a"].map(|key| view.oldest_retained_of(key.as_bytes()).0),
+        [1, 7, 7]
+    );
     let (found, _) = view.scan(&KeyRange::all(), Revision(4), 10).unwrap();
     assert_eq!(found.iter().map(|version| view.fetch(version).unwrap().value).collect::<Vec<_>>(), ["old"]);
     keyspace.verify().unwrap();
@@ -207,7 +210,7 @@ fn a_directory_with_values_in_the_log_opens_whole() {
                 .into_iter()
                 .eq((10..22).map(|nth| (format!("k{nth}"), nth.to_string().repeat(4000))))
         );
-        assert_eq!(keyspace.history().floor(), Revision(1));
+        assert_eq!(keyspace.history().oldest_retained(), Revision(1));
         keyspace.verify().unwrap();
         keyspace.defragment().wait().unwrap();
     }
@@ -271,8 +274,8 @@ fn a_directory_with_compressed_values_and_differences_opens_whole() {
     let keyspace = open(&dir);
     assert!(keyspace.bytes_saved_by_compression() > 10_000);
     let view = keyspace.uneven_history();
-    assert!(view.floor() == Revision(1) && (6..30).contains(&view.even_floor().0));
-    for (key, first, kept) in [("quiet", 2, 2..=4), ("busy", 5, view.even_floor().0..=34)] {
+    assert!(view.oldest_retained() == Revision(1) && (6..30).contains(&view.oldest_retained_of_all().0));
+    for (key, first, kept) in [("quiet", 2, 2..=4), ("busy", 5, view.oldest_retained_of_all().0..=34)] {
         for revision in kept {
             let (found, _) = view.scan(&KeyRange::single(Key::new(key).unwrap()), Revision(revision), 1).unwrap();
             let value = view.fetch(found.first().unwrap()).unwrap().value;

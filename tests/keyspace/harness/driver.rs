@@ -288,7 +288,7 @@ fn response(message: &WatchMessage) -> WatchResponse {
         WatchMessage::Canceled { id, revision } => {
             WatchResponse { header: header(revision.0), watch_id: id.0, canceled: true, ..Default::default() }
         }
-        WatchMessage::Compacted { id, floor: compacted } => WatchResponse {
+        WatchMessage::Compacted { id, compacted } => WatchResponse {
             header: header(0),
             watch_id: id.0,
             canceled: true,

@@ -68,8 +68,8 @@ impl Entropy for Seeded {
 /// Limits under which nothing is flushed unless it is asked for.
 pub fn never_flushing() -> Options {
     Options {
-        recent_bytes: 64 << 20,
-        recent_changes: 1_000_000,
+        memtable_bytes: 64 << 20,
+        memtable_changes: 1_000_000,
         cache_bytes: 4 << 20,
         segment_bytes: 256 << 10,
         quota_bytes: None,
@@ -81,7 +81,7 @@ pub fn never_flushing() -> Options {
 
 /// Limits under which flushes run all the time, and a defragmentation takes many steps.
 pub fn always_flushing() -> Options {
-    Options { recent_bytes: 64 << 10, recent_changes: 24, cache_bytes: 64 << 10, ..never_flushing() }
+    Options { memtable_bytes: 64 << 10, memtable_changes: 24, cache_bytes: 64 << 10, ..never_flushing() }
 }
 
 /// A keyspace on a file system, with a clock. It compresses values, as the server does.

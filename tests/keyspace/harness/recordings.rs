@@ -64,8 +64,8 @@ pub struct Run {
 /// Bounds so small that everything happens often.
 fn options() -> Options {
     Options {
-        recent_bytes: 256 << 10,
-        recent_changes: 400,
+        memtable_bytes: 256 << 10,
+        memtable_changes: 400,
         segment_bytes: 64 << 10,
         batch_bytes: 4 << 10,
         watch_queue_bytes: 8 << 10,

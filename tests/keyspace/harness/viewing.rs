@@ -75,7 +75,7 @@ impl Viewer {
                     (self.live.keys().copied().collect(), Told::Progress(revision.0))
                 }
                 WatchMessage::Canceled { id, .. } => (vec![id.0], Told::Canceled),
-                WatchMessage::Compacted { id, floor: compacted } => (vec![id.0], Told::Compacted(compacted.0)),
+                WatchMessage::Compacted { id, compacted } => (vec![id.0], Told::Compacted(compacted.0)),
                 WatchMessage::Ended => return false,
             };
             for id in ids {

@@ -8,7 +8,7 @@ use cluster::guards::defect::open_log;
 use cluster::start::LogState;
 use cluster::{ClusterHandle, LOG_VERSION, MemberRow, MemberTable, NodeSettings, RaftStore, SharedLog};
 use storage::fs::SimFs;
-use storage::{Environment, Error, Keyspace, LogId, MemberDirectory, MemberId, Options, Position};
+use storage::{Environment, Error, Keyspace, MemberDirectory, MemberId, Options, Position, WalId};
 use tokio::runtime::Runtime;
 
 const CLUSTER: u64 = 5;
@@ -137,6 +137,6 @@ fn start_member(disk: &SimFs) -> Result<(Keyspace, ClusterHandle), Error> {
     let settings = NodeSettings { id: MEMBER, election_ticks: 40, tail_bytes: 64 << 10 };
     let raft = ClusterHandle::start(settings, store.clone(), |_, _| true);
     let raft = raft.map_err(|departure| refusal(&departure.to_string()))?;
-    let log = SharedLog { id: LogId(CLUSTER), store, member: Some(raft.clone()) };
+    let log = SharedLog { id: WalId(CLUSTER), store, member: Some(raft.clone()) };
     Ok((directory.open(Box::new(log))?, raft))
 }

@@ -53,8 +53,8 @@ pub(super) fn run(command: &ImportCommand) -> Result<String, CommandError> {
     let (ImportCommand::Etcd(EtcdArgs { data_dir, .. }) | ImportCommand::Kine(KineArgs { data_dir, .. })) = command;
     let dir = &crate::new_directory::target_dir(data_dir);
     let options = Options {
-        recent_bytes: RECENT_BYTES,
-        recent_changes: RECENT_CHANGES,
+        memtable_bytes: RECENT_BYTES,
+        memtable_changes: RECENT_CHANGES,
         cache_bytes: CACHE_BYTES,
         ..Options::for_directory(&RealFs, dir)
     };

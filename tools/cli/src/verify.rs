@@ -65,7 +65,7 @@ fn verify(dir: &Path) -> Result<String, CommandError> {
 /// The text of an error, and for corruption also what to do about it.
 pub(super) fn with_next_step(error: &Error, dir: &Path) -> CommandError {
     match error {
-        Error::Corrupt { .. } | Error::LogMismatch { .. } => format!("{error}; {}", next_step(dir)).into(),
+        Error::Corrupt { .. } | Error::WalMismatch { .. } => format!("{error}; {}", next_step(dir)).into(),
         _ => error.to_string().into(),
     }
 }

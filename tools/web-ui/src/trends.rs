@@ -41,7 +41,7 @@ impl MeterReading {
     fn of(keyspace: &Keyspace) -> MeterReading {
         let metrics = keyspace.metrics();
         let writes = metrics.puts + metrics.deletes;
-        MeterReading { taken: Instant::now(), reads: metrics.ranges, writes, syncs: metrics.log_sync }
+        MeterReading { taken: Instant::now(), reads: metrics.ranges, writes, syncs: metrics.wal_sync }
     }
 
     fn sample_since(&self, before: &MeterReading, keyspace: &Keyspace) -> TrendSample {

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use storage::fs::SimFs;
 use storage::fs::sim::{CrashStyle, Fault, FaultKind, Op, Prng};
-use storage::wal::LocalLog;
-use storage::{LogId, MemberId, Position};
+use storage::wal::LocalWal;
+use storage::{MemberId, Position, WalId};
 use tokio::sync::oneshot;
 
 use self::reads::ReadFault;
@@ -59,12 +59,12 @@ struct SimCluster<'a> {
 
 pub(crate) fn new_store() -> (SimFs, RaftStore) {
     let disk = SimFs::new();
-    let log = LocalLog::create(Arc::new(disk.clone()), Path::new("/raft"), LogId(1), SEGMENT_BYTES).unwrap();
+    let log = LocalWal::create(Arc::new(disk.clone()), Path::new("/raft"), WalId(1), SEGMENT_BYTES).unwrap();
     (disk, RaftStore::open(log).unwrap())
 }
 
 pub(super) fn reopen(disk: &SimFs) -> RaftStore {
-    RaftStore::open(LocalLog::open(Arc::new(disk.clone()), Path::new("/raft"), LogId(1), SEGMENT_BYTES).unwrap())
+    RaftStore::open(LocalWal::open(Arc::new(disk.clone()), Path::new("/raft"), WalId(1), SEGMENT_BYTES).unwrap())
         .unwrap()
 }
 

@@ -15,14 +15,14 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::membership::Membership;
-use rpc_auth::{AccessGate, Credentials};
+use rpc_auth::{Authenticator, Credentials};
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 /// The gate of a member, around that of a single node.
 #[derive(Debug)]
-pub struct MemberGate(pub AccessGate, pub Arc<Membership>, pub Arc<ServerState>);
+pub struct MemberAdmission(pub Authenticator, pub Arc<Membership>, pub Arc<ServerState>);
 
 /// How recent the users and roles must be that admit a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ fn recency(path: &str, caller: Option<&Caller>) -> Recency {
     }
 }
 
-impl MemberGate {
+impl MemberAdmission {
     /// True if the client would rather try another member than wait for an election.
     pub fn needs_leader(headers: &HeaderMap) -> bool {
         headers.get("hasleader").is_some_and(|value| value == "true")
@@ -96,7 +96,7 @@ impl MemberGate {
     /// A stall ends watches and moves the leader. A client that resumed during that election would give its watches up.
     fn awaits_election(&self, request: &Request<Body>) -> bool {
         request.uri().path() == WATCH
-            && MemberGate::needs_leader(request.headers())
+            && MemberAdmission::needs_leader(request.headers())
             && self.1.standing().leader.is_none()
     }
 
@@ -120,7 +120,7 @@ impl MemberGate {
         let stranger = (!is_admitted).then_some(Caller::Nobody);
         let failure = match recency(request.uri().path(), request.extensions().get().or(stranger.as_ref())) {
             // The call is refused at once, also if a leader appears before `admit`.
-            Recency::Required if MemberGate::needs_leader(request.headers()) && is_leaderless() => {
+            Recency::Required if MemberAdmission::needs_leader(request.headers()) && is_leaderless() => {
                 request.extensions_mut().insert(CatchUpFailure(Arc::new(status::leaderless().into())));
                 return None;
             }
@@ -154,7 +154,7 @@ impl MemberGate {
     }
 }
 
-impl Admission for MemberGate {
+impl Admission for MemberAdmission {
     fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         match self.1.check_not_stalled() {
             // A stalled member admits a keep-alive as it is, because it could not catch up with users and roles.
@@ -177,7 +177,7 @@ impl Admission for MemberGate {
         }
 
         let member = &self.1;
-        let needs_leader = MemberGate::needs_leader(request.headers());
+        let needs_leader = MemberAdmission::needs_leader(request.headers());
         match request.uri().path() {
             WATCH => member.admit_watch(needs_leader)?,
             _ if !needs_leader => {}

@@ -19,7 +19,7 @@ use crate::settings::MemberSettings;
 
 /// The time in which the leader of a term may renew leases without its quorum.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct GraceWindow {
+pub(crate) struct GracePeriod {
     term: u64,
     end: Instant,
     /// The monotonic clock stands still while a machine is suspended.
@@ -37,9 +37,9 @@ impl MemberSettings {
 impl Membership {
     /// Confirms the quorum once per heartbeat while this member leads and has leases. Opens the window of the last
     /// confirmation only while the next is overdue, so a leader that can reach its quorum asks it for each renewal.
-    pub(super) async fn track_grace_window(self: Arc<Self>) {
+    pub(super) async fn track_grace_period(self: Arc<Self>) {
         let MemberSettings { heartbeat, election, .. } = self.peers.settings;
-        let mut window = None::<GraceWindow>;
+        let mut window = None::<GracePeriod>;
 
         loop {
             // A cut also fails the probes, and must not cancel the window that it finds.
@@ -53,16 +53,16 @@ impl Membership {
             if let Ok(confirmed) = timeout(heartbeat, &mut confirmation).await {
                 window = confirmed;
             } else {
-                self.grace_window.send_replace(window);
+                self.grace_period.send_replace(window);
                 window = confirmation.await;
-                self.grace_window.send_replace(None);
+                self.grace_period.send_replace(None);
             }
             sleep(until_aligned_tick(heartbeat)).await;
         }
     }
 
     /// `None` if this member is not the leader of one term throughout.
-    async fn confirm_quorum(&self) -> Option<GraceWindow> {
+    async fn confirm_quorum(&self) -> Option<GracePeriod> {
         let term = self.standing().term;
         let asked = Instant::now();
         let wall_asked = SystemTime::now();
@@ -74,7 +74,7 @@ impl Membership {
         }
 
         let grace = self.shortest_grace();
-        Some(GraceWindow { term, end: asked + grace, wall_end: wall_asked + grace })
+        Some(GracePeriod { term, end: asked + grace, wall_end: wall_asked + grace })
     }
 
     /// Zero if that of any member is unknown, and for a lone member, which cannot lose its quorum.
@@ -93,16 +93,16 @@ impl Membership {
     }
 
     /// True while a window is open. It outlasts the leader's stepping down, but not the news of a later term.
-    pub(super) fn is_in_grace_window(&self) -> bool {
-        let Some(window) = *self.grace_window.borrow() else { return false };
+    pub(super) fn is_in_grace_period(&self) -> bool {
+        let Some(window) = *self.grace_period.borrow() else { return false };
         window.term == self.handle.newest_term() && Instant::now() < window.end && SystemTime::now() < window.wall_end
     }
 
     /// Renews a lease as soon as a window is open, and returns its TTL. Only a quorum can tell that a lease is gone, so
     /// this never resolves for one that is unknown or overdue.
-    pub(super) async fn renew_in_grace_window(&self, id: LeaseId) -> i64 {
-        let mut changes = self.grace_window.subscribe();
-        while !self.is_in_grace_window() {
+    pub(super) async fn renew_in_grace_period(&self, id: LeaseId) -> i64 {
+        let mut changes = self.grace_period.subscribe();
+        while !self.is_in_grace_period() {
             changes.changed().await.expect("`self` has the sender");
         }
 

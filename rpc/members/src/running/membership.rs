@@ -23,7 +23,7 @@ use tonic::Status;
 use tracing::{error, info, warn};
 
 use super::displacement::ServedKeyspace;
-use super::lease_grace::GraceWindow;
+use super::lease_grace::GracePeriod;
 use super::readiness::Readiness;
 use crate::protocol::{KeysHash, PeerAnswer, PeerQuestion};
 use crate::transport::peers::Peers;
@@ -54,7 +54,7 @@ pub struct Membership {
     /// The leader that granted the last renewal.
     pub(crate) last_renewer: Mutex<Option<MemberId>>,
     /// Set while this leader waits for an overdue confirmation of its quorum.
-    pub(crate) grace_window: watch::Sender<Option<GraceWindow>>,
+    pub(crate) grace_period: watch::Sender<Option<GracePeriod>>,
     pub(crate) started: Instant,
     /// Only an operator clears NOSPACE.
     pub(crate) has_sticky_alarms: bool,

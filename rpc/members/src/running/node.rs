@@ -12,7 +12,7 @@ use storage::{Error, Keyspace, LeaseId, MemberId, Pending, Position};
 use tonic::Status;
 
 use super::erasure::{erase_here, kept_folders};
-use super::gate::MemberGate;
+use super::gate::MemberAdmission;
 use super::growth::Growth;
 use super::health::{VOLUME_SHORT, disk_trouble};
 use super::membership::Membership;
@@ -20,7 +20,7 @@ use super::recovery::{finish_recovery, finish_single_recovery};
 use super::single::SingleNode;
 use crate::protocol::{PeerAnswer, PeerQuestion};
 use crate::start_error::StartError;
-use rpc_auth::{AccessGate, Tokens};
+use rpc_auth::{Authenticator, Tokens};
 use rpc_state::errors::RequestErrors;
 use rpc_state::state::ServerState;
 
@@ -52,10 +52,10 @@ impl Node {
 
     /// The gate that every call passes.
     pub fn gate(&self, state: &Arc<ServerState>) -> Arc<dyn Admission> {
-        let gate = AccessGate { keyspace: self.keyspace().clone(), tokens: Arc::clone(self.tokens()) };
+        let gate = Authenticator { keyspace: self.keyspace().clone(), tokens: Arc::clone(self.tokens()) };
         match self {
             Node::Single(_) => Arc::new(gate),
-            Node::Member(member) => Arc::new(MemberGate(gate, Arc::clone(member), Arc::clone(state))),
+            Node::Member(member) => Arc::new(MemberAdmission(gate, Arc::clone(member), Arc::clone(state))),
         }
     }
 
@@ -94,7 +94,7 @@ impl Node {
         match self {
             Node::Single(_) => status.size_bytes,
             // The bytes in use include changes that the file does not have yet.
-            Node::Member(_) => status.base_bytes.max(status.used_bytes),
+            Node::Member(_) => status.db_bytes.max(status.used_bytes),
         }
     }
 

@@ -267,7 +267,7 @@ impl Membership {
         };
         let Some(point) = store.point_at(chunks.position()) else {
             send(PeerAnswer::NotNow)?;
-            return Err(Error::LogMismatch { position: chunks.position(), reason: "it was trimmed meanwhile".into() });
+            return Err(Error::WalMismatch { position: chunks.position(), reason: "it was trimmed meanwhile".into() });
         };
         send(PeerAnswer::Point(point))?;
         chunks.try_for_each(|chunk| send(PeerAnswer::Piece(chunk?.into())))

@@ -108,14 +108,14 @@ impl Membership {
 
     /// The leader's side. If the renewal has had to catch up, the second check sees the lease's keys.
     pub(super) async fn renew_for(&self, caller: Caller, id: LeaseId) -> Option<i64> {
-        if !self.leads() && !self.is_in_grace_window() {
+        if !self.leads() && !self.is_in_grace_period() {
             return None;
         }
 
         self.check_renewal(&caller, id).await?;
         let ttl = tokio::select! {
             biased;
-            ttl = self.renew_in_grace_window(id) => ttl,
+            ttl = self.renew_in_grace_period(id) => ttl,
             confirmed = self.keyspace.lease_keep_alive(id) => confirmed.ok()?.unwrap_or(0),
         };
         self.check_renewal(&caller, id).await.map(|()| ttl)

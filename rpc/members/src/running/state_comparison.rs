@@ -65,7 +65,7 @@ impl Membership {
         loop {
             // A wrong member writes many frames in a row, and one round decides about them all.
             sleep(self.peers.settings.heartbeat).await;
-            drop(timeout(ROUND_INTERVAL, self.keyspace.other_history_seen()).await);
+            drop(timeout(ROUND_INTERVAL, self.keyspace.divergence_seen()).await);
             self.compare_state(&mut progress).await;
         }
     }

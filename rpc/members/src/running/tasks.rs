@@ -38,7 +38,7 @@ pub(crate) fn start(member: &Arc<Membership>, fs: &Arc<dyn FileSystem>, sockets:
     if settings.checkpoints_leases {
         tasks.spawn(own().checkpoint_leases());
     } else {
-        tasks.spawn(own().track_grace_window());
+        tasks.spawn(own().track_grace_period());
     }
     if settings.sizes_log_by_volume {
         tasks.spawn(own().size_absence_log(Arc::clone(fs)));

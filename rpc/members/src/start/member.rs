@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use rpc_net::edge;
 use storage::dir::{Contents, DirState, Entry, StartBan};
 use storage::fs::RealFs;
-use storage::{Environment, Error, LogId, MemberDirectory};
+use storage::{Environment, Error, MemberDirectory, WalId};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -99,10 +99,10 @@ pub(crate) fn serve(
     // 0.4.0 would trust this file after a downgrade.
     MarkerFile(Entry::Terms).remove(&dir)?;
 
-    let tail_bytes = 2 * options.recent_bytes as u64;
+    let tail_bytes = 2 * options.memtable_bytes as u64;
     let ticks = settings.election.as_micros() / (settings.heartbeat / TICKS_PER_HEARTBEAT).as_micros();
     let node = NodeSettings { id: own.from, election_ticks: usize::try_from(ticks).unwrap_or(usize::MAX), tail_bytes };
-    let id = LogId(own.cluster);
+    let id = WalId(own.cluster);
     own.incarnation = Some(environment.entropy.next_u64());
     own.lease_grace = Some(settings.lease_grace());
     let peers = Arc::new(Peers::new(settings, own, store.clone(), Arc::clone(&state.metrics), clock));
@@ -133,7 +133,7 @@ pub(crate) fn serve(
         is_on_probation: was_outvoted.into(),
         leave_permits: Mutex::default(),
         last_renewer: None.into(),
-        grace_window: watch::Sender::default(),
+        grace_period: watch::Sender::default(),
         started: Instant::now(),
         has_sticky_alarms: options.sticky_no_space,
         hash,
@@ -204,7 +204,7 @@ pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>
     StartBan::lift(&RealFs, &opening.dir)?;
     end_force(&directory, &store, &opening.dir)?;
     MarkerFile(Entry::RemovedMembers).write_ids(&opening.dir, &store.table().removed)?;
-    let log = SharedLog { id: LogId(own.cluster), store, member: None };
+    let log = SharedLog { id: WalId(own.cluster), store, member: None };
     directory.become_single(Box::new(log)).map_err(|error| match error {
         Error::NoSpace => StartError::refused(
             "--replicated=false: the volume has no room to move the data of raft/ into base.redb; \

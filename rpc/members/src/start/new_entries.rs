@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use storage::dir::{Contents, Entry, inspect, locate};
 use storage::fs::FileSystem;
-use storage::wal::LocalLog;
+use storage::wal::LocalWal;
 use tracing::{info, warn};
 
 /// What a preparation makes. The guards go before the identity: alone, they would stop the next start.
@@ -57,7 +57,7 @@ impl NewEntries {
         }
         // The folder may be a mount point. Its segments are new: a start makes no identity beside a WAL.
         let wal = Entry::Raft.path(&dir);
-        for segment in fs.list(&wal).unwrap_or_default().iter().filter(|name| LocalLog::owns_file(name)) {
+        for segment in fs.list(&wal).unwrap_or_default().iter().filter(|name| LocalWal::owns_file(name)) {
             drop(fs.remove(&wal.join(segment)));
         }
 

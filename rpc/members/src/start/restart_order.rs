@@ -71,7 +71,7 @@ impl NodeFlags {
             StartError::Banned(ban) => RestartOrder::new(Defect::Unusable, &ban.reason),
             StartError::Defective { defect, error, .. } => RestartOrder::new(*defect, error),
             StartError::Storage(error) if has_others => RestartOrder::new(Defect::of_keyspace(error)?, error),
-            StartError::Storage(error @ (Error::Corrupt { .. } | Error::LogMismatch { .. })) => {
+            StartError::Storage(error @ (Error::Corrupt { .. } | Error::WalMismatch { .. })) => {
                 RestartOrder::new(Defect::Unusable, error)
             }
             _ => return None,

@@ -88,7 +88,7 @@ pub struct Start<'a> {
     facts: StartFacts,
     /// From `CheckFormerStore`.
     former_store_refusal: Option<String>,
-    /// From `OpenLog`.
+    /// From `OpenWal`.
     locked: Option<LockedMember>,
 }
 
@@ -225,13 +225,13 @@ impl<'a> Start<'a> {
             StartStep::LeaveCluster => member::leave_cluster(opening, self.flags.member.as_ref().ok())?,
             StartStep::AwaitCallers => {
                 let settings = member_settings(&mut self.flags)?;
-                // `OpenLog` reports a port that cannot be opened.
+                // `OpenWal` reports a port that cannot be opened.
                 if let Ok(port) = PeerPort::open(settings, &opening.state.metrics.certificates) {
                     opening.await_calls(&port, settings)?;
                     Handle::current().block_on(port.close());
                 }
             }
-            StartStep::OpenLog => {
+            StartStep::OpenWal => {
                 let settings = member_settings(&mut self.flags)?;
                 if state.contents == Contents::Single
                     && let Some(stored) = StoredRow::read(dir)?

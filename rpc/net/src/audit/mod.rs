@@ -194,8 +194,8 @@ impl AuditedCall {
         self.record(&failure.map_or(Outcome::Done, Outcome::of));
     }
 
-    pub(crate) fn end_at_gate(&mut self, refusal: Status) {
-        self.record(&match status::denial_at_gate(&refusal) {
+    pub(crate) fn end_before_call(&mut self, refusal: Status) {
+        self.record(&match status::denial_before_call(&refusal) {
             Some(denial) => Outcome::Denied(denial, refusal),
             None => Outcome::Failed(refusal),
         });

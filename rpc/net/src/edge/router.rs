@@ -227,7 +227,7 @@ impl Grpc {
         let mut audited =
             self.calls.audit.begin(origin_of(method.path, request.extensions()), request.extensions_mut());
         if let Err(refusal) = &admitted {
-            audited.end_at_gate(refusal.clone());
+            audited.end_before_call(refusal.clone());
         }
 
         let bytes_max = self.message_bytes_max;

@@ -11,10 +11,10 @@ use storage::fs::{FileSystem, RealFs};
 
 use super::available;
 
-/// `recent_bytes` is a multiple of its standard size, called a unit here. Each unit needs this much memory. The value
+/// `memtable_bytes` is a multiple of its standard size, called a unit here. Each unit needs this much memory. The value
 /// is just below 4 GiB, because a machine with 4 GiB reports a little less.
 const MEMORY_PER_UNIT: usize = 3840 << 20;
-/// Each unit needs this much free disk space. The store reserves up to five times `recent_bytes` for the WAL and a
+/// Each unit needs this much free disk space. The store reserves up to five times `memtable_bytes` for the WAL and a
 /// flush, which is 8 % of this value.
 const FREE_SPACE_PER_UNIT: u64 = 4 << 30;
 /// The most units. A start after a crash replays the changes that were in memory, so more would slow it down. The limit
@@ -35,7 +35,7 @@ fn grown(options: Options, memory_bytes: usize, free_bytes: u64) -> Options {
     let share = memory_bytes / SMALL_SHARE;
     Options {
         cache_bytes: share.min(options.cache_bytes),
-        recent_bytes: share.min(options.recent_bytes * by_memory.min(by_volume).clamp(1, RECENT_UNITS_MAX)),
+        memtable_bytes: share.min(options.memtable_bytes * by_memory.min(by_volume).clamp(1, RECENT_UNITS_MAX)),
         queue_bytes: share.min(options.queue_bytes),
         ..options
     }
@@ -48,7 +48,7 @@ mod tests {
     /// Memory and free space in GiB; cache and recent changes in MiB.
     fn check(memory: usize, free: u64, expected: [usize; 2]) {
         let options = grown(Options::for_volume(free << 30), memory << 30, free << 30);
-        assert_eq!([options.cache_bytes >> 20, options.recent_bytes >> 20], expected, "{memory} GiB, {free} free");
+        assert_eq!([options.cache_bytes >> 20, options.memtable_bytes >> 20], expected, "{memory} GiB, {free} free");
     }
 
     #[test]
@@ -65,7 +65,7 @@ mod tests {
     fn the_buffers_shrink_below_512_mib() {
         for (memory, expected) in [(512, 64), (256, 32), (128, 16)] {
             let options = grown(Options::standard(), memory << 20, 100 << 30);
-            assert_eq!([options.cache_bytes, options.recent_bytes, options.queue_bytes], [expected << 20; 3]);
+            assert_eq!([options.cache_bytes, options.memtable_bytes, options.queue_bytes], [expected << 20; 3]);
         }
     }
 

@@ -75,6 +75,6 @@ pub fn deletion_bytes(keyspace: &Options) -> usize {
 /// Half of the memory that the program and the keyspace's buffers leave, in bytes.
 fn half_budget(keyspace: &Options) -> usize {
     // `PROGRAM_BYTES` includes the cache of the copy that a defragmentation builds.
-    let taken = keyspace.cache_bytes + keyspace.recent_bytes + keyspace.queue_bytes + PROGRAM_BYTES;
+    let taken = keyspace.cache_bytes + keyspace.memtable_bytes + keyspace.queue_bytes + PROGRAM_BYTES;
     (available::bytes().saturating_sub(taken) / 2).max(BUDGET_BYTES_MIN)
 }

@@ -96,7 +96,7 @@ impl KeyWalk {
             WalkKind::Differences { older, .. } if found.place().main <= older => None,
             WalkKind::Differences { older, backwards, on_corruption } => {
                 let old = view.get(found.key(), RevisionPair::last_of(older))?;
-                if old.is_none() && older < view.floor_of(found.key()) {
+                if old.is_none() && older < view.oldest_retained_of(found.key()) {
                     return Ok(None);
                 }
                 let old = on_corruption.fetch(view, old.as_ref())?;
@@ -146,7 +146,7 @@ pub(super) struct VersionWalk {
     /// The revisions that must stay readable.
     needed: Vec<Revision>,
     /// The revision pairs that are still to be searched; `None` after the last.
-    window: Option<RevisionWindow>,
+    window: Option<RevisionRange>,
     found: std::vec::IntoIter<RevisionPair>,
     /// The versions that a walk of the index reads.
     walk_cost: usize,
@@ -160,7 +160,7 @@ pub(super) struct VersionWalk {
     left: u64,
 }
 
-type RevisionWindow = (Bound<RevisionPair>, Bound<RevisionPair>);
+type RevisionRange = (Bound<RevisionPair>, Bound<RevisionPair>);
 
 impl VersionWalk {
     pub(super) fn new(request: &pb::VersionsRequest, upto: Revision) -> VersionWalk {
@@ -187,7 +187,7 @@ impl VersionWalk {
         &mut self,
         view: &HistoryView,
         keys: &KeyFilter,
-        window: RevisionWindow,
+        window: RevisionRange,
         permit: &dyn ReadPermit,
     ) -> Result<Option<RevisionPair>, Error> {
         let passes = keys.test();
@@ -223,7 +223,7 @@ impl VersionWalk {
         &mut self,
         view: &HistoryView,
         keys: &KeyFilter,
-        window: RevisionWindow,
+        window: RevisionRange,
     ) -> Result<Option<RevisionPair>, Error> {
         let passes = keys.test();
         let mut found = Vec::new();

@@ -150,7 +150,9 @@ impl HistoryService {
         let reading = self.0.read_blocking(move |context, permit| {
             let view = view_of(&context.keyspace);
             match read(&view, permit) {
-                Err(Error::Compacted { .. }) => Err(status::below_oldest_retained(moment(&view, view.floor())?).into()),
+                Err(Error::Compacted { .. }) => {
+                    Err(status::below_oldest_retained(moment(&view, view.oldest_retained())?).into())
+                }
                 other => Ok(other?),
             }
         });
@@ -188,8 +190,8 @@ fn undated(view: &HistoryView, request: &pb::ResolveRequest, now_ms: u64) -> Res
         _ => return Ok(None),
     };
 
-    let around = view.undated_at(time_ms)?.filter(|around| *around.end() > view.floor());
-    Ok(around.map(|around| status::undated(view.floor().max(*around.start()).0, around.end().0)))
+    let around = view.undated_at(time_ms)?.filter(|around| *around.end() > view.oldest_retained());
+    Ok(around.map(|around| status::undated(view.oldest_retained().max(*around.start()).0, around.end().0)))
 }
 
 fn resolve(
@@ -198,7 +200,7 @@ fn resolve(
     range: Option<&KeyRange>,
     now_ms: u64,
 ) -> Result<pb::ResolveResponse, Error> {
-    let oldest_retained = moment(view, view.floor())?;
+    let oldest_retained = moment(view, view.oldest_retained())?;
     let now = pb::Moment { revision: view.current().0, time_ms: now_ms };
     let at =
         |time_ms| view.revision_at(time_ms).map(|found| pb::Moment { revision: found.unwrap_or_default().0, time_ms });
@@ -232,6 +234,6 @@ fn resolve(
         gaps: gaps.collect::<Result<_, Error>>()?,
         bytes,
         bytes_max,
-        quiet_floor: Some(moment(view, view.quiet_floor())?),
+        quiet_floor: Some(moment(view, view.oldest_retained_if_quiet())?),
     })
 }

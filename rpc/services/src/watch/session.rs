@@ -129,7 +129,7 @@ impl Session {
                 self.answer.canceled(id, revision)
             }
             // The id stays taken until the client cancels the watch, so keep its entry.
-            WatchMessage::Compacted { id, floor: compacted } => {
+            WatchMessage::Compacted { id, compacted } => {
                 self.open.entry(id).and_modify(|asked| (asked.admitted, asked.counted) = (None, None));
                 self.answer.compacted(id, compacted)
             }

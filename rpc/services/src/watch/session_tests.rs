@@ -67,7 +67,7 @@ fn each_message_has_its_own_shape() {
     );
     check(
         &mut session,
-        WatchMessage::Compacted { id: WatchId(4), floor: Revision(7) },
+        WatchMessage::Compacted { id: WatchId(4), compacted: Revision(7) },
         pb::WatchResponse { canceled: true, compact_revision: 7, ..response(0, 4) },
     );
     assert!(answers(&mut session, WatchMessage::Ended).is_empty());
@@ -85,7 +85,7 @@ fn only_watches_that_asked_for_it_get_long_answers_in_pieces() {
     assert_eq!(answers(&mut session, events(0)).len(), 1);
     let chunks: Vec<bool> = answers(&mut session, events(1)).iter().map(|chunk| chunk.fragment).collect();
     assert_eq!(chunks, [true, false]);
-    answers(&mut session, WatchMessage::Compacted { id: WatchId(1), floor: Revision(5) });
+    answers(&mut session, WatchMessage::Compacted { id: WatchId(1), compacted: Revision(5) });
     assert_eq!(session.open.len(), 2);
     answers(&mut session, WatchMessage::Canceled { id: WatchId(1), revision: Revision(1) });
     assert_eq!(session.open.len(), 1);

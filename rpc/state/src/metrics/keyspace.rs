@@ -40,9 +40,9 @@ pub(super) fn limit_source(limit: DataLimit) -> &'static str {
 fn total_size(status: &Status) -> u64 {
     /// The server does not defragment a busy file to gain less.
     const TOLERATED_BYTES: u64 = 32 << 20;
-    let needed = status.used_bytes.max(status.base_bytes_if_rewritten);
-    let free = status.base_bytes.saturating_sub(needed);
-    if free > needed.max(TOLERATED_BYTES) { status.base_bytes } else { status.used_bytes }
+    let needed = status.used_bytes.max(status.db_bytes_if_rewritten);
+    let free = status.db_bytes.saturating_sub(needed);
+    if free > needed.max(TOLERATED_BYTES) { status.db_bytes } else { status.used_bytes }
 }
 
 pub(super) fn word(kind: AlarmKind) -> &'static str {
@@ -105,14 +105,14 @@ fn disk(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
             "Pages in use, and about what changes on their way there will take.",
             status.used_bytes,
         ),
-        histogram("etcd_disk_wal_fsync_duration_seconds", "Syncing the log.", &stats.log_sync),
-        histogram("etcd_disk_wal_write_duration_seconds", "Writing to the log.", &stats.log_write),
-        gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the log.", stats.log_bytes_written),
+        histogram("etcd_disk_wal_fsync_duration_seconds", "Syncing the log.", &stats.wal_sync),
+        histogram("etcd_disk_wal_write_duration_seconds", "Writing to the log.", &stats.wal_write),
+        gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the log.", stats.wal_bytes_written),
         // Flushes are long on purpose and delay no request, so they must not trigger etcd's rule for slow commits.
         histogram(
             "etcd_disk_backend_commit_duration_seconds",
             "Commits that requests wait for: syncs of the log.",
-            &stats.log_sync,
+            &stats.wal_sync,
         ),
         counter("etcd_debugging_mvcc_db_compaction_keys_total", "Versions that compaction dropped.", dropped),
         gauge(

@@ -30,8 +30,10 @@ pub(super) fn kept_history(keyspace: &Keyspace) -> [MetricFamily; 6] {
     let (bytes, bytes_max) = view.bytes();
     let everything = KeyRange::all();
     let quiet = view.gaps(&everything).filter(|gap| gap.range == everything).map(|gap| gap.begins);
-    let oldest_retained: [(Labels<'_>, Revision); 2] =
-        [(&[("keys", "all")], view.even_floor()), (&[("keys", "quiet")], quiet.fold(view.floor(), Revision::max))];
+    let oldest_retained: [(Labels<'_>, Revision); 2] = [
+        (&[("keys", "all")], view.oldest_retained_of_all()),
+        (&[("keys", "quiet")], quiet.fold(view.oldest_retained(), Revision::max)),
+    ];
     // A time that cannot be read is left out.
     let reaches = oldest_retained.into_iter().filter_map(|(labels, revision)| {
         let since_ms = view.time_since(revision).ok()?.unwrap_or(u64::MAX);
@@ -48,7 +50,11 @@ pub(super) fn kept_history(keyspace: &Keyspace) -> [MetricFamily; 6] {
             "By how much the values in the database file are smaller than they were written.",
             keyspace.bytes_saved_by_compression(),
         ),
-        gauge("sternpost_history_floor_revision", "The lowest revision that history can be read at.", view.floor().0),
+        gauge(
+            "sternpost_history_floor_revision",
+            "The lowest revision that history can be read at.",
+            view.oldest_retained().0,
+        ),
         gauge("sternpost_history_bytes", "Old versions in the database file.", bytes),
         gauge(
             "sternpost_history_kept_bytes",
@@ -73,9 +79,9 @@ pub(super) fn flush_waits(keyspace: &Keyspace) -> [MetricFamily; 2] {
 }
 
 fn memory(stats: &Metrics) -> Vec<MetricFamily> {
-    let parts = [("active", stats.recent_active), ("flushing", stats.recent_frozen)];
+    let parts = [("active", stats.active_memtable), ("flushing", stats.frozen_memtable)];
     let labels = parts.map(|(part, _)| [("part", part)]);
-    let of = |number: fn(storage::RecentPart) -> u64| {
+    let of = |number: fn(storage::MemtableSize) -> u64| {
         labels.iter().zip(parts).map(move |(labels, (_, part))| (labels.as_slice(), number(part)))
     };
     vec![
@@ -92,13 +98,13 @@ fn memory(stats: &Metrics) -> Vec<MetricFamily> {
 }
 
 fn base(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
-    let log_bytes = status.size_bytes.saturating_sub(status.base_bytes);
+    let log_bytes = status.size_bytes.saturating_sub(status.db_bytes);
     vec![
-        gauge("sternpost_base_bytes", "Disk that the database file takes.", status.base_bytes),
+        gauge("sternpost_base_bytes", "Disk that the database file takes.", status.db_bytes),
         gauge(
             "sternpost_base_rewritten_bytes",
             "About the disk that it would take if it were rewritten.",
-            status.base_bytes_if_rewritten,
+            status.db_bytes_if_rewritten,
         ),
         gauge("sternpost_log_bytes", "Disk that the log takes.", log_bytes),
         histogram("sternpost_flush_duration_seconds", "Bringing changes to the database file.", &stats.flush),

@@ -71,7 +71,7 @@ fn parts(error: &Error) -> (Code, &'static str) {
         Error::OutcomeUnknown => (Code::Unavailable, "etcdserver: request timed out"),
         // The process ends within a second; another try, elsewhere or later, is right.
         Error::Io { .. } => (Code::Unavailable, STOPPED),
-        Error::Corrupt { .. } | Error::LogMismatch { .. } => (Code::DataLoss, CORRUPT),
+        Error::Corrupt { .. } | Error::WalMismatch { .. } => (Code::DataLoss, CORRUPT),
     }
 }
 
@@ -557,7 +557,7 @@ mod tests {
         check(Error::InvalidSortOption, invalid, "etcdserver: invalid sort option");
         check(Error::RequestTooLarge { size: 2, limit: 1 }, invalid, "etcdserver: request is too large");
         let compacted = "etcdserver: mvcc: required revision has been compacted";
-        check(Error::Compacted { asked: 1, floor: 2 }, Code::OutOfRange, compacted);
+        check(Error::Compacted { asked: 1, compacted: 2 }, Code::OutOfRange, compacted);
         let future = "etcdserver: mvcc: required revision is a future revision";
         check(Error::Future { asked: 3, current: 2 }, Code::OutOfRange, future);
         check(Error::LeaseNotFound(LeaseId(1)), Code::NotFound, "etcdserver: requested lease not found");
@@ -585,7 +585,7 @@ mod tests {
         check(Error::io("reading", &io), Code::Unavailable, "etcdserver: server stopped");
         check(Error::CorruptAlarm, Code::DataLoss, "etcdserver: corrupt cluster");
         check(Error::corrupt("a", "b"), Code::DataLoss, "etcdserver: corrupt cluster");
-        let mismatch = Error::LogMismatch { position: Position(1), reason: String::new() };
+        let mismatch = Error::WalMismatch { position: Position(1), reason: String::new() };
         check(mismatch, Code::DataLoss, "etcdserver: corrupt cluster");
     }
 

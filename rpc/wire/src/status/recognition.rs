@@ -154,7 +154,7 @@ pub fn denial_in(status: &Status) -> Option<Denial> {
 }
 
 /// The same for a refusal by the gate. There, the user who is not found is the caller.
-pub fn denial_at_gate(status: &Status) -> Option<Denial> {
+pub fn denial_before_call(status: &Status) -> Option<Denial> {
     let is_no_user = status.message() == refused(AccessError::UserNotFound).message();
     denial_in(status).or(is_no_user.then_some(Denial::Permission))
 }

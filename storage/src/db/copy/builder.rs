@@ -1,4 +1,4 @@
-//! Writes a new base row by row, in key order. Every kind of copy ends here.
+//! Writes a new database file row by row, in key order. Every kind of copy ends here.
 //!
 //! Rows arrive table by table in ascending key order, which packs pages as full as possible. They are written in
 //! several commits of bounded size. Only `finish` writes `meta` and syncs. An unfinished file is of no use, and it is
@@ -16,20 +16,20 @@ use crate::db::schema::meta::Meta;
 use crate::db::schema::row_count::RowCount;
 use crate::db::schema::tables::TableId;
 use crate::db::schema::transaction;
-use crate::db::schema::transaction::{BaseTxn, Rows};
+use crate::db::schema::transaction::{DbTxn, Rows};
 use crate::db::usage::COMMIT_BYTES;
 use crate::db::write::commit_size::commit_bytes;
 use crate::db::write::flush;
 use crate::db::write::flush::Garbage;
 use crate::db::write::flush_size::worst_flush_bytes;
-use crate::db::{Base, Database, Feature, Features, KeptHistory, open};
+use crate::db::{Database, Db, Feature, Features, KeptHistory, open};
 use crate::fs::FileSystem;
-use crate::memtable::PartData;
+use crate::memtable::MemtableData;
 use crate::memtable::rows::Applied;
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
 
-/// Writes a new base. After an error it is of no further use, and the file should be removed.
+/// Writes a new database file. After an error it is of no further use, and the file should be removed.
 pub(crate) struct Builder {
     database: Database,
     backend: Backend,
@@ -39,7 +39,7 @@ pub(crate) struct Builder {
     /// The `meta` of the rows written so far.
     meta: Meta,
     space: RowCount,
-    /// The kept history of the new base.
+    /// The kept history of the new database file.
     pub(crate) kept: Option<KeptHistory>,
     /// The features of the original. `finish` corrects those that depend on what was copied.
     pub(crate) features: Features,
@@ -96,12 +96,12 @@ impl Builder {
         let has_ended = table == TableId::Index && self.has_ended(key, row);
         if table == TableId::Index {
             self.count(key, row)?;
-        } else if table == TableId::History && layout::pointer(key, row).is_some() {
+        } else if table == TableId::Changes && layout::pointer(key, row).is_some() {
             return Err(Error::corrupt("history", "a new file cannot point into a log"));
         } else {
             layout::unseal(table.name(), key, row)?;
         }
-        if table == TableId::History {
+        if table == TableId::Changes {
             self.meta.compression.bytes.changed(key, None, Some(row));
         }
         let waiting = if has_ended { &mut self.waiting_kept } else { &mut self.waiting };
@@ -110,27 +110,27 @@ impl Builder {
         if self.waiting_bytes >= commit_bytes(self.cache_bytes) { self.commit_rows() } else { Ok(()) }
     }
 
-    /// Adds the changes of `part` and drops no version. All earlier versions must have been written. `history` contains
-    /// the changes' history rows, copied from another base. Errors: `NoSpace`; `Io`, `Corrupt`.
+    /// Adds the changes of `memtable` and drops no version. All earlier versions must have been written. `changes`
+    /// contains the changes' history rows, copied from another database file. Errors: `NoSpace`; `Io`, `Corrupt`.
     ///
     /// # Panics
     ///
     /// If the memtable does not follow the rows already written.
-    pub(crate) fn flush(&mut self, part: &PartData, history: &[Row]) -> Result<(), Error> {
+    pub(crate) fn flush(&mut self, memtable: &MemtableData, changes: &[Row]) -> Result<(), Error> {
         self.commit_rows()?;
-        self.reserve(worst_flush_bytes(part, Garbage::Leave, self.backend.written_to()))?;
+        self.reserve(worst_flush_bytes(memtable, Garbage::Leave, self.backend.written_to()))?;
         let before = self.meta;
         self.meta = transaction::unfinished(&self.database, |txn| {
-            let txn = BaseTxn::unseen(txn);
-            flush::write_changes(&txn, &before, part, history).inspect(|_| self.space.add(txn.count.take()))
+            let txn = DbTxn::unseen(txn);
+            flush::write_changes(&txn, &before, memtable, changes).inspect(|_| self.space.add(txn.count.take()))
         })?;
-        history.iter().for_each(|(key, row)| self.meta.compression.bytes.changed(key, None, Some(row)));
+        changes.iter().for_each(|(key, row)| self.meta.compression.bytes.changed(key, None, Some(row)));
         Ok(())
     }
 
     /// Writes `meta` with the WAL position and the sweep cursor, and makes the file and its name durable. Counts, sums
     /// and totals come from the rows written. Errors: `NoSpace`; `Io`, `Corrupt`.
-    pub(crate) fn finish(mut self, applied: Applied, cursor: RevisionPair) -> Result<Base, Error> {
+    pub(crate) fn finish(mut self, applied: Applied, cursor: RevisionPair) -> Result<Db, Error> {
         self.commit_rows()?;
         let features = self
             .features
@@ -143,7 +143,7 @@ impl Builder {
         let meta = Meta { applied, cursor, features, compression, ..self.meta };
         self.backend.skip_syncs(false);
         transaction::durably(&self.database, |txn| {
-            let txn = &BaseTxn::unseen(txn);
+            let txn = &DbTxn::unseen(txn);
             for id in meta.sums.tables() {
                 Rows::open(txn, id, &meta.sums)?;
             }
@@ -153,7 +153,7 @@ impl Builder {
         })?;
         let Builder { database, backend, fs, file, cache_bytes, .. } = self;
         open::sync_directory(&fs, &file)?;
-        open::base(&fs, &file, database, backend, cache_bytes)
+        open::db(&fs, &file, database, backend, cache_bytes)
     }
 
     /// Takes the features of an original whose setting for compression is not known. It counts as on.
@@ -189,7 +189,7 @@ impl Builder {
         let rows = std::mem::take(&mut self.waiting);
         let kept_rows = std::mem::take(&mut self.waiting_kept);
         self.meta.sums = transaction::unfinished(&self.database, |txn| {
-            let txn = &BaseTxn::unseen(txn);
+            let txn = &DbTxn::unseen(txn);
             let mut table = Rows::open(txn, id, &sums)?;
             table.append(&rows)?;
             table.close(&mut sums);

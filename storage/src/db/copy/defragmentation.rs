@@ -1,20 +1,22 @@
-//! A defragmentation: copies base to a new file without its unused pages, in steps, while flushes continue.
+//! A defragmentation: copies the database file to a new file without its unused pages, in steps, while flushes
+//! continue.
 //!
 //! During a defragmentation neither the sweep nor flushes drop versions. Versions are only added, so those up to a
 //! revision R never change. Each step can therefore take a new reader, and no reader keeps pages in use for long. There
 //! are three passes:
 //!
-//! 1. The rows of `index` and `history` up to R, in key order. R is the revision of base when the defragmentation
-//!    began. Values that lie in the WAL enter the copy here; flushes leave no further ones there meanwhile.
+//! 1. The rows of `index` and `changes` up to R, in key order. R is the revision of the database file when the
+//!    defragmentation began. Values that lie in the WAL enter the copy here; flushes leave no further ones there
+//!    meanwhile.
 //! 2. The changes flushed since R, in revision order, until none is left. Their history rows are also copied unchanged,
 //!    because cutting the values again would give different chunks.
 //! 3. The small tables and `meta`. No flush may run between pass 2 and the end of this pass.
 //!
 //! The third pass reads as many rows as there are leases and keys attached to them: about two million a second.
 //!
-//! The copy then has the same rows, position and digest. To verify this, the counts, checksum sums and totals that base
-//! has maintained since its creation must equal those computed while writing the copy. Replaying the WAL would add
-//! nothing: it would compare one digest, while the sums cover every row.
+//! The copy then has the same rows, position and digest. To verify this, the counts, checksum sums and totals that
+//! database file has maintained since its creation must equal those computed while writing the copy. Replaying the WAL
+//! would add nothing: it would compare one digest, while the sums cover every row.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,9 +29,9 @@ use crate::db::schema::meta::Meta;
 use crate::db::schema::tables::TableId;
 use crate::db::usage::{SMALL, copy_bytes};
 use crate::db::write::commit_size::commit_bytes;
-use crate::db::{Base, BaseReader, Feature, open};
+use crate::db::{Db, DbReader, Feature, open};
 use crate::fs::FileSystem;
-use crate::memtable::PartData;
+use crate::memtable::MemtableData;
 use crate::model::change::Change;
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
@@ -38,22 +40,22 @@ use crate::model::types::{Revision, RevisionPair};
 /// those of a memtable, so large batches pay off.
 const CHANGES_SHARE: usize = 4;
 
-/// The cache of the copy while it is written. Base has its own cache meanwhile, and nobody reads the copy.
+/// The cache of the copy while it is written. The database file has its own cache meanwhile, and nobody reads the copy.
 const COPY_CACHE_BYTES: usize = 32 << 20;
 
-/// The path of the copy, next to base. A leftover file with this name is safe to remove.
-pub(crate) fn unfinished(base: &Path) -> PathBuf {
-    base.with_extension("new")
+/// The path of the copy, next to the database file. A leftover file with this name is safe to remove.
+pub(crate) fn unfinished(db: &Path) -> PathBuf {
+    db.with_extension("new")
 }
 
-/// A defragmentation in progress. Its errors affect only the copy; base stays unchanged.
+/// A defragmentation in progress. Its errors affect only the copy; the database file stays unchanged.
 #[derive(Debug)]
 pub(crate) struct Defragmentation {
-    base: Arc<Base>,
+    db: Arc<Db>,
     builder: Builder,
     inlining: Inlining,
     pass: Pass,
-    /// Base's revision when the copy began.
+    /// The database file's revision when the copy began.
     upto: Revision,
 }
 
@@ -76,22 +78,21 @@ pub(crate) enum DefragmentationStep {
 
 impl Defragmentation {
     /// Starts a defragmentation. Sweep first: all stored versions are copied. Errors: `NoRoomToShrink`, `ShrinkFailed`.
-    pub(crate) fn begin(base: &Arc<Base>) -> Result<Defragmentation, Error> {
+    pub(crate) fn begin(db: &Arc<Db>) -> Result<Defragmentation, Error> {
         failpoint!(DefragBegin, |error| Err(concerns_the_copy(error)));
-        let free = base.free_bytes().map_err(concerns_the_copy)?;
-        let needed = base.space_to_defragment();
+        let free = db.free_bytes().map_err(concerns_the_copy)?;
+        let needed = db.space_to_defragment();
         if free < needed {
             return Err(Error::NoRoomToShrink { needed, free });
         }
-        let file = unfinished(&base.file);
-        remove(&base.fs, &file).map_err(concerns_the_copy)?;
-        let builder =
-            Builder::create(&base.fs, &file, base.cache_bytes.min(COPY_CACHE_BYTES)).map_err(concerns_the_copy);
-        let mut builder = builder.inspect_err(|_| drop(remove(&base.fs, &file)))?;
-        builder.move_rows_upto(base.meta().moved_upto);
+        let file = unfinished(&db.file);
+        remove(&db.fs, &file).map_err(concerns_the_copy)?;
+        let builder = Builder::create(&db.fs, &file, db.cache_bytes.min(COPY_CACHE_BYTES)).map_err(concerns_the_copy);
+        let mut builder = builder.inspect_err(|_| drop(remove(&db.fs, &file)))?;
+        builder.move_rows_upto(db.meta().moved_upto);
         let pass = Pass::Rows(TableId::Index, Vec::new());
-        let upto = base.meta().applied.revision;
-        Ok(Defragmentation { base: Arc::clone(base), builder, inlining: Inlining::new(), pass, upto })
+        let upto = db.meta().applied.revision;
+        Ok(Defragmentation { db: Arc::clone(db), builder, inlining: Inlining::new(), pass, upto })
     }
 
     /// Copies one bounded batch. Errors: `NoRoomToShrink`, `ShrinkFailed`; the copy is then unusable.
@@ -105,11 +106,11 @@ impl Defragmentation {
 
     fn copy_rows(&mut self, table: TableId, behind: &[u8]) -> Result<DefragmentationStep, Error> {
         failpoint!(DefragRows, Err);
-        let reader = self.base.reader()?;
+        let reader = self.db.reader()?;
         let upto = self.upto;
         let Defragmentation { builder, inlining, .. } = self;
         let mut value_reader = reader.files.reader();
-        let step_bytes = commit_bytes(self.base.cache_bytes);
+        let step_bytes = commit_bytes(self.db.cache_bytes);
         let mut visited = 0;
         let mut bytes = 0;
         let last = reader.rows_behind(table, behind, |key, row| {
@@ -126,7 +127,7 @@ impl Defragmentation {
         })?;
         self.pass = match (last, table) {
             (Some(last), _) if bytes >= step_bytes => Pass::Rows(table, last),
-            (_, TableId::Index) => Pass::Rows(TableId::History, Vec::new()),
+            (_, TableId::Index) => Pass::Rows(TableId::Changes, Vec::new()),
             _ => Pass::Changes(upto.next()),
         };
         Ok(DefragmentationStep::Went(visited))
@@ -134,24 +135,24 @@ impl Defragmentation {
 
     fn copy_changes(&mut self, from: Revision) -> Result<DefragmentationStep, Error> {
         failpoint!(DefragChanges, Err);
-        let reader = self.base.reader()?;
-        let max_bytes = CHANGES_SHARE * commit_bytes(self.base.cache_bytes);
+        let reader = self.db.reader()?;
+        let max_bytes = CHANGES_SHARE * commit_bytes(self.db.cache_bytes);
         let changes = reader.changes(from, reader.applied().revision, max_bytes)?;
         let Some(last) = changes.last().map(|change| change.at.main) else { return Ok(DefragmentationStep::CaughtUp) };
         let visited = changes.len() as u64;
-        let mut part = PartData::default();
-        changes.iter().for_each(|change| part.push(Change::clone(change)));
+        let mut memtable = MemtableData::default();
+        changes.iter().for_each(|change| memtable.push(Change::clone(change)));
         // The position is written at the end, with `meta`.
-        part.applied.revision = last;
-        self.builder.flush(&part, &rows_of(&reader, from, last)?)?;
+        memtable.applied.revision = last;
+        self.builder.flush(&memtable, &rows_of(&reader, from, last)?)?;
         self.pass = Pass::Changes(last.next());
         Ok(DefragmentationStep::Went(visited))
     }
 
     /// Completes the copy under its temporary name. The last step must have returned `CaughtUp`. Errors:
     /// `NoRoomToShrink`, `ShrinkFailed`; the file is then removed.
-    pub(crate) fn finish(mut self) -> Result<Base, Error> {
-        let reader = self.base.reader();
+    pub(crate) fn finish(mut self) -> Result<Db, Error> {
+        let reader = self.db.reader();
         let copied = reader.and_then(|reader| {
             failpoint!(DefragFinish, Err);
             // The small tables have no revisions, so copy their current state.
@@ -171,27 +172,26 @@ impl Defragmentation {
                 return Err(error);
             }
         };
-        let Defragmentation { base, builder, inlining, .. } = self;
-        let fs = Arc::clone(&base.fs);
-        let file = unfinished(&base.file);
+        let Defragmentation { db, builder, inlining, .. } = self;
+        let fs = Arc::clone(&db.fs);
+        let file = unfinished(&db.file);
         let expected = inlining.meta_of_copy(reader.meta);
         // redb fixes the size of its cache when it opens the file.
         let closed = builder.finish(expected.applied, expected.cursor).and_then(open::close);
-        let made =
-            closed.and_then(|()| Base::open(&fs, &file, base.cache_bytes)).and_then(|copy| compare(copy, &expected));
-        let made = made.and_then(|copy| copy.take_over_tally(&base).inspect_err(|_| copy.halt()).map(|()| copy));
+        let made = closed.and_then(|()| Db::open(&fs, &file, db.cache_bytes)).and_then(|copy| compare(copy, &expected));
+        let made = made.and_then(|copy| copy.take_over_kept_size(&db).inspect_err(|_| copy.halt()).map(|()| copy));
         made.map_err(|error| {
             drop(remove(&fs, &file));
-            base.defragmentation_error(error)
+            db.defragmentation_error(error)
         })
     }
 
     /// Abandons the copy and removes its file. If removal fails, the next defragmentation or start removes it.
     pub(crate) fn abandon(self) {
-        let Defragmentation { base, builder, .. } = self;
+        let Defragmentation { db, builder, .. } = self;
         builder.halt();
         drop(builder);
-        drop(remove(&base.fs, &unfinished(&base.file)));
+        drop(remove(&db.fs, &unfinished(&db.file)));
     }
 
     /// The bytes of disk that the copy takes.
@@ -200,7 +200,7 @@ impl Defragmentation {
     }
 
     fn explain(&self, error: Error) -> Error {
-        self.base.defragmentation_error(error)
+        self.db.defragmentation_error(error)
     }
 }
 
@@ -218,10 +218,10 @@ fn copy_versions(builder: &mut Builder, key: &[u8], row: &[u8], upto: RevisionPa
     builder.append(TableId::Index, key, &layout::index_row(key, &versions))
 }
 
-impl Base {
+impl Db {
     /// Renames a finished copy over `old`. A crash leaves either file under that name; both have the same position.
     /// Errors: `Io`, fatal.
-    pub(crate) fn take_name_of(&mut self, old: &Base) -> Result<(), Error> {
+    pub(crate) fn take_name_of(&mut self, old: &Db) -> Result<(), Error> {
         let doing = || format!("renaming {} to {}", self.file.display(), old.file.display());
         failpoint!(Rename, Err);
         self.fs.rename(&self.file, &old.file).map_err(|error| Error::io(doing(), &error))?;
@@ -250,11 +250,11 @@ impl Base {
         Arc::strong_count(&self.database) == 1
     }
 
-    /// The estimated size of this base after a defragmentation.
+    /// The estimated size of this database file after a defragmentation.
     pub(crate) fn bytes_if_defragmented(&self) -> u64 {
-        let of_log = self.used_files().bytes_of_log();
+        let of_wal = self.used_files().bytes_of_wal();
         // Blocks are allocated ahead.
-        (self.in_use_bytes() / 16 * 17 + of_log).min(self.size_bytes())
+        (self.in_use_bytes() / 16 * 17 + of_wal).min(self.size_bytes())
     }
 
     /// The free space that a defragmentation needs.
@@ -269,11 +269,11 @@ impl Base {
     }
 }
 
-/// The rows that `history` has of these revisions.
-fn rows_of(reader: &BaseReader, from: Revision, upto: Revision) -> Result<Vec<Row>, Error> {
+/// The rows that `changes` has of these revisions.
+fn rows_of(reader: &DbReader, from: Revision, upto: Revision) -> Result<Vec<Row>, Error> {
     let mut rows = Vec::new();
     let behind = layout::chunk_key(RevisionPair::last_of(Revision(from.0 - 1)), u32::MAX);
-    reader.rows_behind(TableId::History, &behind, |key, row| {
+    reader.rows_behind(TableId::Changes, &behind, |key, row| {
         let wanted = layout::read_revision_key(key)?.0.main <= upto;
         rows.extend(wanted.then(|| (key.to_vec(), row.to_vec())));
         Ok(wanted)
@@ -282,7 +282,7 @@ fn rows_of(reader: &BaseReader, from: Revision, upto: Revision) -> Result<Vec<Ro
 }
 
 /// Checks that the copy neither lost nor gained a row: its fresh sums must equal the running sums of the original.
-fn compare(copy: Base, original: &Meta) -> Result<Base, Error> {
+fn compare(copy: Db, original: &Meta) -> Result<Db, Error> {
     let found = *copy.meta();
     // The copy's count of encoded bytes is the exact one.
     let compression = original.compression.with_bytes(found.compression.bytes);

@@ -1,13 +1,13 @@
-//! Gives a copy of `history` the values that lie in the WAL, because a new file points into no WAL.
+//! Gives a copy of `changes` the values that lie in the WAL, because a new file points into no WAL.
 
 use crate::db::schema::layout;
 use crate::db::schema::meta::Meta;
 use crate::db::schema::tables::{Sum, TableId};
-use crate::db::write::history_rows::{self, Page};
+use crate::db::write::change_rows::{self, Page};
 use crate::model::error::Error;
 use crate::wal::ValueReader;
 
-/// Passes rows of `history` on, in order, and replaces each pointer by rows with its value.
+/// Passes rows of `changes` on, in order, and replaces each pointer by rows with its value.
 #[derive(Debug)]
 pub(super) struct Inlining {
     /// The page that the copy is filling.
@@ -34,13 +34,13 @@ impl Inlining {
             self.page.take(key.len(), row.len());
             return write(key, row).map(|()| key.len() + row.len());
         };
-        let at = layout::read_history_key(key)?;
-        let user_key = layout::read_history_row(key, row)?.key;
+        let at = layout::read_change_key(key)?;
+        let user_key = layout::read_change_row(key, row)?.key;
         let mut rows = Vec::new();
-        let bytes = history_rows::push_value(at, user_key, &reader.read(pointer)?, &mut self.page, &mut rows);
-        self.delta.subtract(TableId::History, key, row);
+        let bytes = change_rows::push_value(at, user_key, &reader.read(pointer)?, &mut self.page, &mut rows);
+        self.delta.subtract(TableId::Changes, key, row);
         for (key, row) in &rows {
-            self.delta.add(TableId::History, key, row);
+            self.delta.add(TableId::Changes, key, row);
             write(key, row)?;
         }
         Ok(bytes)
@@ -49,7 +49,7 @@ impl Inlining {
     /// The `meta` that the copy must have once all rows of the original have passed.
     pub(super) fn meta_of_copy(&self, original: Meta) -> Meta {
         let mut sums = original.sums;
-        sums.set(TableId::History, sums.of(TableId::History).plus(self.delta));
+        sums.set(TableId::Changes, sums.of(TableId::Changes).plus(self.delta));
         Meta { sums, features: original.features.without_value_files(), ..original }
     }
 }

@@ -1,5 +1,5 @@
-//! Base as a sequence of chunks, for a member that lacks the WAL up to it. The receiver gets the same rows, but
-//! with the values that lie in the WAL. If its release knows no compressed values, it gets those decoded.
+//! The database file as a sequence of chunks, for a member that lacks the WAL up to it. The receiver gets the same
+//! rows, but with the values that lie in the WAL. If its release knows no compressed values, it gets those decoded.
 //! The rows of `kept_index` travel as rows of `index`, so every release can take them. The receiver's sweep moves them.
 //!
 //! ```text
@@ -20,7 +20,7 @@ use crate::db::schema::features::{NAMED_FORMAT, StoredFormat};
 use crate::db::schema::layout;
 use crate::db::schema::meta::{Meta, push_applied, read_applied};
 use crate::db::schema::tables::{Sum, TableId};
-use crate::db::{BaseReader, Feature, KeptHistory};
+use crate::db::{DbReader, Feature, KeptHistory};
 use crate::fs::FileSystem;
 use crate::model::error::Error;
 use crate::model::fields::Fields;
@@ -37,7 +37,7 @@ const FORMAT_MIN: u32 = 5;
 /// The chunks of a database file at one position. Until it is dropped, it pins the pages of that state.
 #[derive(Debug)]
 pub struct StatePieces {
-    reader: Arc<BaseReader>,
+    reader: Arc<DbReader>,
     /// The `meta` of the rows before `inlining`.
     meta: Meta,
     inlining: Inlining,
@@ -49,7 +49,7 @@ pub struct StatePieces {
 }
 
 impl StatePieces {
-    pub(crate) fn new(reader: Arc<BaseReader>) -> StatePieces {
+    pub(crate) fn new(reader: Arc<DbReader>) -> StatePieces {
         let inlining = Inlining::new();
         let features = reader.meta.features.with(Feature::KeptIndex, false);
         let meta = inlining.meta_of_copy(Meta { features, ..reader.meta });
@@ -63,33 +63,33 @@ impl StatePieces {
             return self;
         }
         let mut meta = Meta { compression: Compression::UNUSED, ..self.meta };
-        meta.sums.set(TableId::History, Sum::default());
+        meta.sums.set(TableId::Changes, Sum::default());
         StatePieces { meta, is_decoded: true, first: first_chunk(&meta), ..self }
     }
 
-    /// Fills a chunk with decoded rows of `history`, from the revision with the key `from` on. Returns the key of the
+    /// Fills a chunk with decoded rows of `changes`, from the revision with the key `from` on. Returns the key of the
     /// next revision, if there is one.
     fn push_decoded(&mut self, from: &[u8], chunk: &mut Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
-        let from = if from.is_empty() { Revision(0) } else { layout::read_history_key(from)?.main };
+        let from = if from.is_empty() { Revision(0) } else { layout::read_change_key(from)?.main };
         let decoded = self.reader.recoded(from, Revision(i64::MAX), false, CHUNK_BYTES)?;
-        let mut sum = self.meta.sums.of(TableId::History);
+        let mut sum = self.meta.sums.of(TableId::Changes);
         let mut reader = self.reader.files.reader();
         for (key, row) in &decoded.rows {
-            sum.add(TableId::History, key, row);
+            sum.add(TableId::Changes, key, row);
             self.inlining.pass(key, row, &mut reader, |key, row| {
                 push_row(chunk, key, row);
                 Ok(())
             })?;
         }
-        self.meta.sums.set(TableId::History, sum);
-        Ok(decoded.next.map(|main| layout::history_key(RevisionPair { main, sub: 0 }).to_vec()))
+        self.meta.sums.set(TableId::Changes, sum);
+        Ok(decoded.next.map(|main| layout::change_key(RevisionPair { main, sub: 0 }).to_vec()))
     }
 
     /// Fills a chunk with the rows after the key `behind`. Returns the key of its last row, unless the table ends.
     fn push_stored(&mut self, table: TableId, behind: &[u8], chunk: &mut Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
         let mut reader = self.reader.files.reader();
         self.reader.rows_behind(table, behind, |key, row| {
-            if table == TableId::History {
+            if table == TableId::Changes {
                 self.inlining.pass(key, row, &mut reader, |key, row| {
                     push_row(chunk, key, row);
                     Ok(())
@@ -119,7 +119,7 @@ impl Iterator for StatePieces {
             return Some(Ok(last_chunk(&self.inlining.meta_of_copy(self.meta), self.reader.kept())));
         };
         let mut chunk = vec![table as u8];
-        let stopped = if self.is_decoded && table == TableId::History {
+        let stopped = if self.is_decoded && table == TableId::Changes {
             self.push_decoded(&behind, &mut chunk)
         } else {
             self.push_stored(table, &behind, &mut chunk)
@@ -158,8 +158,8 @@ fn last_chunk(meta: &Meta, kept: Option<&KeptHistory>) -> Vec<u8> {
     chunk
 }
 
-/// Makes a durable base of the chunks. Errors: `Corrupt` if a row is wrong or missing; `NoSpace`; `Io`, also
-/// for an unknown feature.
+/// Makes a durable the database file of the chunks. Errors: `Corrupt` if a row is wrong or missing; `NoSpace`; `Io`,
+/// also for an unknown feature.
 pub(crate) fn receive(
     fs: &Arc<dyn FileSystem>,
     file: &Path,
@@ -183,10 +183,10 @@ pub(crate) fn receive(
             let cursor = RevisionPair { main: Revision(fields.i64()?), sub: fields.i64()? };
             let _sums = fields.take(16 * TableId::ALL.len() as u64)?;
             builder.kept = (!fields.is_empty()).then(|| KeptHistory::decode(&mut fields)).transpose()?;
-            let base = builder.finish(applied, cursor)?;
-            let reader = base.reader()?;
+            let db = builder.finish(applied, cursor)?;
+            let reader = db.reader()?;
             let is_whole = last_chunk(&reader.meta, reader.kept()) == chunk.as_ref();
-            base.halt();
+            db.halt();
             return is_whole
                 .then_some(applied.position)
                 .ok_or_else(|| Error::corrupt(LOCATION, "its format or its sums differ"));

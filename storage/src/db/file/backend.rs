@@ -55,7 +55,7 @@ struct SharedFile {
     unsynced: WriteBack,
 }
 
-/// The file as redb sees it, with counters for base. Clones share one file.
+/// The file as redb sees it, with counters for the database file. Clones share one file.
 #[derive(Clone, Debug)]
 pub(crate) struct Backend(Arc<SharedFile>);
 

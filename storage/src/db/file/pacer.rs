@@ -3,7 +3,7 @@
 //! Clients come first. The maintenance thread works in the background, and while nothing is urgent:
 //!
 //! - It writes pages of the database file back in small steps before each sync, as [`WriteBackStep`] says.
-//! - It reads the values that a flush has left in the log into the page cache, in small steps too.
+//! - It reads the values that a flush has left in the WAL into the page cache, in small steps too.
 //! - It rests after each step of a sweep or a rewrite, as long as the step took, unless a part waits to be flushed.
 //!
 //! The thread never yields within a step: on busy cores each yield costs it a time slice, and writes then wait for it.
@@ -59,9 +59,10 @@ pub(crate) struct WriteBackStep {
 impl WriteBackStep {
     /// The normal step, which keeps client latency low.
     pub(crate) const SMALL: WriteBackStep = WriteBackStep { stretches: 4, bytes: 64 << 10 };
-    /// For a brisk thread. A copy writes contiguous pages, and one request for them costs little more than one for a page.
+    /// For a brisk thread. A copy writes contiguous pages, and one request for them costs little more than one for a
+    /// page.
     pub(crate) const BRISK: WriteBackStep = WriteBackStep { stretches: 4, bytes: 512 << 10 };
-    /// While a flush is urgent. All pages at once would delay the log as much, and be hardly faster.
+    /// While a flush is urgent. All pages at once would delay the WAL as much, and be hardly faster.
     pub(crate) const LARGE: WriteBackStep = WriteBackStep { stretches: 64, bytes: 1 << 20 };
 }
 

@@ -3,8 +3,8 @@
 //! ```text
 //! header  magic 9 · flags u8 · 2 unused · page bytes u32 · 0 u32 · pages per region u32 · full regions u32 ·
 //!         pages in the last region u32 · at 64 and at 192 a commit
-//! commit  version u8 · has tables u8 · has system tables u8 · 5 unused · root of the tables · root of the system tables
-//! root    page number u64 · checksum u128 · rows u64
+//! commit  version u8 · has tables u8 · has system tables u8 · 5 unused · root of the tables · root of the system
+//! tables root    page number u64 · checksum u128 · rows u64
 //! branch  2 · unused u8 · keys u16 · 4 unused · checksums u128 · page numbers u64 · [ends of keys u32] · keys
 //! leaf    1 · unused u8 · rows u16 · [ends of keys u32] · [ends of values u32] · keys · values
 //! table   kind u8 · rows u64 · has root u8 · root · is fixed u8 · key bytes u32 · is fixed u8 · value bytes u32 · …
@@ -97,13 +97,13 @@ pub(super) fn file_len(header: &[u8]) -> Option<u64> {
 /// True if a power cut during a resize to or from `len` may have left the header's longer length. That length has no
 /// checksum, and a torn one mixes the bytes of two lengths. It exceeds `len` only if it has the highest part of `len`.
 pub(super) fn may_have_torn_len(header: &[u8], len: u64) -> bool {
-    let highest_part = |len: u64| {
+    let highest_memtable = |len: u64| {
         let pages = (len / PAGE_BYTES).saturating_sub(1);
         let unit = [PAGES_PER_REGION, 1 << 16, 1 << 8].into_iter().find(|unit| pages >= *unit).unwrap_or(1);
         pages / unit * unit
     };
     let was_open = header.get(9).is_some_and(|flags| flags & IS_OPEN != 0);
-    was_open && len.is_multiple_of(PAGE_BYTES) && file_len(header).map(highest_part) == Some(highest_part(len))
+    was_open && len.is_multiple_of(PAGE_BYTES) && file_len(header).map(highest_memtable) == Some(highest_memtable(len))
 }
 
 /// The two trees of a commit. Each lists tables.

@@ -1,4 +1,4 @@
-//! Reads all changes of base, newest first, in steps. Each step may use another reader.
+//! Reads all changes of the database file, newest first, in steps. Each step may use another reader.
 
 use std::ops::Bound;
 
@@ -8,7 +8,7 @@ use redb::ReadableTable;
 use super::changes::joined;
 use super::index_extract::{IndexExtract, NextVersion};
 use super::value_chunks::PinnedValue;
-use crate::db::BaseReader;
+use crate::db::DbReader;
 use crate::db::file::errors::InTable;
 use crate::db::schema::layout;
 use crate::model::change::Change;
@@ -45,35 +45,35 @@ impl BackwardReader {
     /// False if no change remained. Errors: `Io`, `Corrupt`, those of `wanted`.
     pub(crate) fn step(
         &mut self,
-        base: &BaseReader,
+        db: &DbReader,
         max_bytes: usize,
         wanted: impl Fn(ChangeHead<'_>) -> Result<bool, Error>,
         mut visit: impl FnMut(&Change),
     ) -> Result<bool, Error> {
-        if self.extract.step(base, self.below)? {
+        if self.extract.step(db, self.below)? {
             return Ok(true);
         }
         let mut bytes = 0;
-        let mut reader = base.files.reader();
+        let mut reader = db.files.reader();
         let mut buffer = BytesMut::new();
-        let end = layout::history_key(self.below);
-        let mut rows = base.history.upper_bound(Bound::Excluded(end.as_slice())).in_table("history")?;
+        let end = layout::change_key(self.below);
+        let mut rows = db.changes.upper_bound(Bound::Excluded(end.as_slice())).in_table("history")?;
         while let Some(stored) = PinnedValue::previous(&mut rows)? {
             let at = stored.at;
-            if self.extract.needs_pass(base, at) {
-                self.extract.begin_pass(base);
+            if self.extract.needs_pass(db, at) {
+                self.extract.begin_pass(db);
                 return Ok(true);
             }
             let row = stored.row()?;
             let extracted = self.extract.take(at)?;
-            let is_tombstone = row.value == layout::HistoryValue::Tombstone;
+            let is_tombstone = row.value == layout::ChangeValue::Tombstone;
             let mut passed = stored.row_bytes();
             if wanted(ChangeHead { key: row.key, at, is_tombstone, next: extracted.map(|(_, next)| next) })? {
-                let stored = base.fetched(stored, &mut reader)?;
+                let stored = db.fetched(stored, &mut reader)?;
                 buffer.reserve(BUFFER_BYTES);
                 let change = match extracted {
                     Some((version, _)) => joined(&stored, version, &mut buffer)?,
-                    None => base.indexed(stored.row()?.key, at, |version| joined(&stored, version, &mut buffer))?,
+                    None => db.indexed(stored.row()?.key, at, |version| joined(&stored, version, &mut buffer))?,
                 };
                 passed = change.weight();
                 visit(&change);

@@ -1,6 +1,6 @@
-//! Reads changes from base in revision order, as a watch that starts in the past needs them.
+//! Reads changes from the database file in revision order, as a watch that starts in the past needs them.
 //!
-//! `history` gives the order, the key and a large value. Each version is joined with its entry in `index`, which has
+//! `changes` gives the order, the key and a large value. Each version is joined with its entry in `index`, which has
 //! the version triple, the lease and a small value.
 
 use std::ops::Bound;
@@ -10,15 +10,15 @@ use bytes::{Bytes, BytesMut};
 use redb::ReadableTable;
 
 use super::value_chunks::PinnedValue;
-use crate::db::BaseReader;
+use crate::db::DbReader;
 use crate::db::file::errors::InTable;
-use crate::db::schema::layout::{self, HistoryRow, HistoryValue, Indexed, Stored};
+use crate::db::schema::layout::{self, ChangeRow, ChangeValue, Indexed, Stored};
 use crate::db::schema::tables::TableId;
 use crate::model::change::{Change, ChangeKind};
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
 
-impl BaseReader {
+impl DbReader {
     /// The changes from the revision `from` up to `upto`, in order. Stops after the revision in which their keys and
     /// values reach about `max_bytes`.
     ///
@@ -41,9 +41,9 @@ impl BaseReader {
             return Ok(changes);
         }
 
-        let start = layout::history_key(from);
+        let start = layout::change_key(from);
         let mut weight = 0;
-        let mut rows = self.history.lower_bound(Bound::Included(start.as_slice())).in_table("history")?;
+        let mut rows = self.changes.lower_bound(Bound::Included(start.as_slice())).in_table("history")?;
         let mut bytes = 0;
         let mut last = None;
         let mut reader = self.files.caching_reader();
@@ -73,29 +73,29 @@ impl BaseReader {
         Ok(changes)
     }
 
-    /// The number of versions in base, including compacted ones not yet dropped.
+    /// The number of versions in the database file, including compacted ones not yet dropped.
     pub(crate) fn changes_stored(&self) -> u64 {
-        self.meta.sums.of(TableId::History).rows
+        self.meta.sums.of(TableId::Changes).rows
     }
 
-    /// Joins a version in `history` with its entry in `index`.
+    /// Joins a version in `changes` with its entry in `index`.
     pub(super) fn change(&self, stored: &PinnedValue<'_>) -> Result<Change, Error> {
         self.indexed(stored.row()?.key, stored.at, |version| joined(stored, version, &mut BytesMut::new()))
     }
 }
 
-/// Builds a change from a version's rows in `history` and its entry in `index`. Key and value are copied into the spare
+/// Builds a change from a version's rows in `changes` and its entry in `index`. Key and value are copied into the spare
 /// capacity of `buffer` if they fit, which saves two allocations.
 pub(crate) fn joined(stored: &PinnedValue<'_>, version: Indexed<'_>, buffer: &mut BytesMut) -> Result<Change, Error> {
     let at = stored.at;
-    let HistoryRow { key, value: in_history } = stored.row()?;
+    let ChangeRow { key, value: in_history } = stored.row()?;
     let key = copy_into(buffer, key);
     let kind = match (version, in_history) {
-        (Indexed::Tombstone, HistoryValue::Tombstone) => ChangeKind::Tombstone,
+        (Indexed::Tombstone, ChangeValue::Tombstone) => ChangeKind::Tombstone,
         (Indexed::Put { create, version, lease, value }, in_history) => {
             let value = match (value, in_history) {
-                (Stored::Inline(value), HistoryValue::InIndex) => copy_into(buffer, value),
-                (Stored::History(len), in_history) if in_history.len() == Some(len) => stored.value_in(buffer),
+                (Stored::Inline(value), ChangeValue::InIndex) => copy_into(buffer, value),
+                (Stored::InChanges(len), in_history) if in_history.len() == Some(len) => stored.value_in(buffer),
                 _ => return Err(disagree(at)),
             };
             ChangeKind::Put { create, version, lease, value }

@@ -7,9 +7,9 @@ use redb::ReadableTable;
 
 use super::value_chunks::PinnedValue;
 use crate::db::file::errors::InTable;
-use crate::db::schema::layout::{self, Encoding, HistoryValue, Quoted};
+use crate::db::schema::layout::{self, ChangeValue, Encoding, Quoted};
 use crate::db::schema::tables::TableId;
-use crate::db::{BaseReader, codec};
+use crate::db::{DbReader, codec};
 use crate::model::error::Error;
 use crate::model::history::OldestRetained;
 use crate::model::types::RevisionPair;
@@ -18,7 +18,7 @@ use crate::wal::ValueReader;
 /// The most deltas between a version and a whole value. It is part of the format.
 pub(crate) const CHAIN_MAX: usize = 31;
 
-impl BaseReader {
+impl DbReader {
     /// The version with its whole value at hand. Errors: `Corrupt`, `Io`.
     pub(crate) fn fetched<'s>(
         &'s self,
@@ -26,8 +26,8 @@ impl BaseReader {
         reader: &mut ValueReader<'_>,
     ) -> Result<PinnedValue<'s>, Error> {
         let value = match version.row()?.value {
-            HistoryValue::InValueFile(value) => reader.read(value)?.into(),
-            HistoryValue::Encoded { encoding, .. } => {
+            ChangeValue::InValueFile(value) => reader.read(value)?.into(),
+            ChangeValue::Encoded { encoding, .. } => {
                 let context = self.context_of(&version, encoding, reader)?;
                 decoded(&version, encoding, &context)?
             }
@@ -42,17 +42,17 @@ impl BaseReader {
         Ok(replaced_at.is_some_and(|next| next.main <= self.applied().compacted))
     }
 
-    /// The rows of the version at `at`, if base has it. Errors: `Corrupt`, `Io`.
+    /// The rows of the version at `at`, if the database file has it. Errors: `Corrupt`, `Io`.
     pub(crate) fn pinned(&self, at: RevisionPair) -> Result<Option<PinnedValue<'_>>, Error> {
-        let row_key = layout::history_key(at);
-        let mut rows = self.history.lower_bound(Bound::Included(row_key.as_slice())).in_table("history")?;
+        let row_key = layout::change_key(at);
+        let mut rows = self.changes.lower_bound(Bound::Included(row_key.as_slice())).in_table("history")?;
         PinnedValue::next(&mut rows, |found| found == at)
     }
 
     /// The encoding of the version at `at`; `None` if it has none, or its row is corrupt. Errors: `Corrupt`, `Io`.
     pub(crate) fn encoding_at(&self, at: RevisionPair) -> Result<Option<Encoding>, Error> {
-        let row_key = layout::history_key(at);
-        let row = self.history.get(row_key.as_slice()).in_table("history")?;
+        let row_key = layout::change_key(at);
+        let row = self.changes.get(row_key.as_slice()).in_table("history")?;
         Ok(row.and_then(|row| layout::encoding(&row_key, row.value())))
     }
 
@@ -90,14 +90,14 @@ impl BaseReader {
         let compacted = self.applied().compacted;
         let oldest_by_key =
             self.kept().map_or(OldestRetained::even(compacted), |kept| kept.oldest_retained_by_key(compacted));
-        self.each_row(TableId::History, |key, row| {
+        self.each_row(TableId::Changes, |key, row| {
             let Some(encoding) = layout::encoding(key, row) else { return Ok(()) };
             // Below the oldest retained revision of a key, versions go in any order.
-            let oldest_retained = oldest_by_key.of(layout::checked_history_row(row)?.key);
+            let oldest_retained = oldest_by_key.of(layout::checked_change_row(row)?.key);
             if encoding.next.is_some_and(|next| next.main <= oldest_retained) {
                 return Ok(());
             }
-            self.value(layout::read_history_key(key)?).map(drop)
+            self.value(layout::read_change_key(key)?).map(drop)
         })
     }
 }

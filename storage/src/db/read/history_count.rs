@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use crate::db::read::retention_target::{tombstone_bytes, version_bytes};
-use crate::db::{BaseReader, Version};
+use crate::db::{DbReader, Version};
 use crate::model::error::Error;
 use crate::model::history::{KeptBytes, OldestRetained};
 use crate::model::types::{Revision, RevisionPair};
@@ -99,7 +99,7 @@ impl KeptHistoryCounter {
     /// Counts the next change. A corrupt row counts for nothing: the scrub reports it. Errors: `Io`.
     pub(crate) fn add(
         &mut self,
-        base: &BaseReader,
+        db: &DbReader,
         oldest_by_key: &OldestRetained,
         key: &[u8],
         at: RevisionPair,
@@ -109,7 +109,7 @@ impl KeptHistoryCounter {
         self.stretch.changes += 1;
 
         let ended = match replaced {
-            Replaced::Unknown => base.ended_by(oldest_by_key, key, at),
+            Replaced::Unknown => db.ended_by(oldest_by_key, key, at),
             Replaced::Value(len) if at.main > oldest_by_key.complete_from(key) => {
                 Ok((KeptBytes { replaced: version_bytes(key, len), deleted: 0 }, 0))
             }
@@ -147,7 +147,7 @@ impl KeptHistoryCounter {
     }
 }
 
-impl BaseReader {
+impl DbReader {
     /// Counts the next stretch after `behind`, which ends at `upto` or earlier. Corrupt rows count for nothing: the
     /// scrub reports them. Errors: `Io`.
     pub(crate) fn count_kept_history(

@@ -1,6 +1,6 @@
-//! The versions in `index`, extracted for a reader that walks `history` backwards.
+//! The versions in `index`, extracted for a reader that walks `changes` backwards.
 //!
-//! `history` lacks the numbers of a version. Looking them up costs a random page of `index` per version, 20 times as
+//! `changes` lacks the numbers of a version. Looking them up costs a random page of `index` per version, 20 times as
 //! much as a row of a pass over the table. So a pass keeps the newest versions that fit into memory, and the next pass
 //! begins when those are used up. The extract is a cache: the reader looks up every version that it lacks.
 //!
@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::db::BaseReader;
+use crate::db::DbReader;
 use crate::db::file::errors::InTable;
 use crate::db::schema::layout::{self, Indexed};
 use crate::db::schema::tables::TableId;
@@ -33,7 +33,7 @@ const STEP_ROWS: usize = if cfg!(test) { 7 } else { 16 << 10 };
 /// A pass is worth its time if it walks at most this many rows per version that it keeps.
 const ROWS_PER_VERSION: u64 = 16;
 
-/// The next version of a key, as far as base had it.
+/// The next version of a key, as far as the database file had it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NextVersion {
     /// It has this revision.
@@ -50,7 +50,7 @@ pub(crate) struct IndexExtract {
     groups_bytes: usize,
     /// The lowest revision of the last pass; `None` before the first pass.
     lowest: Option<i64>,
-    /// The revision of base when that pass began.
+    /// The revision of the database file when that pass began.
     reached: Revision,
     /// The row at which the pass goes on; `None` between passes.
     pass: Option<Vec<u8>>,
@@ -65,23 +65,23 @@ type RecordAt = (u32, u32, u32);
 
 impl IndexExtract {
     /// True if the last pass did not reach down to this revision pair, and another is worth its time.
-    pub(crate) fn needs_pass(&self, base: &BaseReader, at: RevisionPair) -> bool {
+    pub(crate) fn needs_pass(&self, db: &DbReader, at: RevisionPair) -> bool {
         let kept = if self.lowest.is_some() { self.found } else { (RECORDS_BYTES / RECORD_BYTES) as u64 };
         self.lowest.is_none_or(|lowest| at.main.0 < lowest)
-            && base.meta.sums.of(TableId::Index).rows <= kept * ROWS_PER_VERSION
+            && db.meta.sums.of(TableId::Index).rows <= kept * ROWS_PER_VERSION
     }
 
     /// Begins a pass, and forgets the last one.
-    pub(crate) fn begin_pass(&mut self, base: &BaseReader) {
-        let reached = base.applied().revision;
+    pub(crate) fn begin_pass(&mut self, db: &DbReader) {
+        let reached = db.applied().revision;
         *self = IndexExtract { lowest: Some(0), reached, pass: Some(Vec::new()), ..IndexExtract::default() };
     }
 
     /// Takes a step of the pass, for the versions below a revision pair. False if no pass is under way. Errors: `Io`,
     /// `Corrupt`.
-    pub(crate) fn step(&mut self, base: &BaseReader, below: RevisionPair) -> Result<bool, Error> {
+    pub(crate) fn step(&mut self, db: &DbReader, below: RevisionPair) -> Result<bool, Error> {
         let Some(start) = self.pass.take() else { return Ok(false) };
-        let mut rows = base.index_from(&start)?;
+        let mut rows = db.index_from(&start)?;
         let mut walked = 0;
         let mut key = Vec::new();
         let mut newer = None;

@@ -5,12 +5,12 @@ use std::ops::Bound;
 use bytes::Bytes;
 use redb::ReadableTable;
 
-use crate::db::BaseReader;
+use crate::db::DbReader;
 use crate::db::file::errors::InTable;
 use crate::db::schema::layout;
 use crate::model::error::Error;
 
-impl BaseReader {
+impl DbReader {
     /// The key of the index row that is followed by `rows` others below `end`; `None` if there are too few rows.
     /// Errors: `Io`, `Corrupt`.
     pub(crate) fn key_from_end(&self, end: Option<&[u8]>, rows: usize) -> Result<Option<Bytes>, Error> {

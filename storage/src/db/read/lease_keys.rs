@@ -4,13 +4,13 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::db::BaseReader;
+use crate::db::DbReader;
 use crate::db::file::errors::InTable;
 use crate::db::schema::layout;
 use crate::model::error::Error;
 use crate::model::types::LeaseId;
 
-impl BaseReader {
+impl DbReader {
     /// The lowest and the highest key of a lease. Errors: `Io`, `Corrupt`.
     pub(crate) fn lease_bounds(&self, lease: LeaseId) -> Result<Vec<Bytes>, Error> {
         let prefix = lease.0.to_be_bytes();

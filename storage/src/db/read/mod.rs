@@ -1,7 +1,7 @@
-//! Reads of base. Clients' requests use four files:
+//! Reads of the database file. Clients' requests use four files:
 //!
 //! - `scan.rs` finds the newest version at or below a revision, in `index`.
-//! - `values.rs` fetches the large values, from `history`.
+//! - `values.rs` fetches the large values, from `changes`.
 //! - `changes.rs` reads changes in revision order, for a watch.
 //! - `lease_keys.rs` lists the keys of a lease.
 //!

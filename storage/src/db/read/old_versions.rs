@@ -10,7 +10,7 @@ use crate::db::schema::compression::EncodedBytes;
 use crate::db::schema::layout::{self, VersionAt};
 use crate::db::schema::tables::TableId;
 use crate::db::usage::VERSION_BYTES;
-use crate::db::{BaseReader, IndexValue, Version};
+use crate::db::{DbReader, IndexValue, Version};
 use crate::model::change::{Change, ChangeKind};
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
@@ -36,13 +36,13 @@ impl VersionSummary {
         let value_bytes = match version {
             Version::Tombstone => 0,
             Version::Put { value: IndexValue::Inline(value), .. } => value.len() as u64,
-            Version::Put { value: IndexValue::History(len), .. } => *len,
+            Version::Put { value: IndexValue::InChanges(len), .. } => *len,
         };
         VersionSummary { at: *at, tombstone: *version == Version::Tombstone, value_bytes }
     }
 }
 
-impl BaseReader {
+impl DbReader {
     /// Visits the versions of the keys in [start, end), in key order and newest first. Errors: `Io`, `Corrupt`, those
     /// of `visit`.
     pub(crate) fn each_version(
@@ -77,16 +77,16 @@ impl BaseReader {
         newest_first: bool,
         visit: &mut dyn FnMut(RevisionPair, &[u8]) -> bool,
     ) -> Result<bool, Error> {
-        let bounds = [window.0, window.1].map(|bound| bound.map(layout::history_key));
+        let bounds = [window.0, window.1].map(|bound| bound.map(layout::change_key));
         let [low, high] = bounds.each_ref().map(|bound| bound.as_ref().map(|key| key.as_slice()));
-        let mut rows = self.history.range::<&[u8]>((low, high)).in_table("history")?;
+        let mut rows = self.changes.range::<&[u8]>((low, high)).in_table("history")?;
         while let Some(row) = if newest_first { rows.next_back() } else { rows.next() } {
             let (row_key, row) = row.in_table("history")?;
             if layout::is_chunk(row_key.value()) {
                 continue;
             }
             let key = RowOwner::of(self.index_tables(), row_key.value(), row.value())?.key;
-            if !visit(layout::read_history_key(row_key.value())?, &key) {
+            if !visit(layout::read_change_key(row_key.value())?, &key) {
                 return Ok(false);
             }
         }

@@ -4,12 +4,12 @@ use std::ops::Bound;
 
 use super::merged_rows::MergedRows;
 use super::scan::ScannedRows;
-use crate::db::BaseReader;
+use crate::db::DbReader;
 use crate::db::file::errors::InTable;
 use crate::db::schema::tables::TableId;
 use crate::model::error::Error;
 
-impl BaseReader {
+impl DbReader {
     /// Visits the rows after the key `behind`, in order, until `visit` returns false. Returns the key at which it
     /// stopped; `None` at the end of the table.
     pub(crate) fn rows_behind(

@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use crate::db::schema::layout::{self, VersionAt};
 use crate::db::usage::VERSION_BYTES;
-use crate::db::{BaseReader, IndexValue, Version};
+use crate::db::{DbReader, IndexValue, Version};
 use crate::model::error::Error;
 use crate::model::history::OldVersions;
 use crate::model::request::KeyRange;
@@ -29,7 +29,7 @@ struct TargetWalk {
     freed_above: u64,
 }
 
-impl BaseReader {
+impl DbReader {
     /// The lowest revision to which `oldest_retained` must rise to free `wanted` bytes of a range, or else `compacted`.
     /// If that target is far away, the answer is a step towards it.
     ///
@@ -70,7 +70,7 @@ impl BaseReader {
         let stored_len = match previous {
             None | Some((_, Version::Tombstone)) => return Ok(0),
             Some((_, Version::Put { value: IndexValue::Inline(value), .. })) => value.len() as u64,
-            Some((at, Version::Put { value: IndexValue::History(len), .. })) => {
+            Some((at, Version::Put { value: IndexValue::InChanges(len), .. })) => {
                 match self.meta.compression.is_on.then(|| self.encoding_at(at)) {
                     // A corrupt version counts whole, so that it can go like any other.
                     None | Some(Err(Error::Corrupt { .. })) => len,
@@ -111,9 +111,9 @@ impl TargetWalk {
     }
 
     /// Adds the put that a change replaces, and the change itself if it is a deletion.
-    fn add_change(&mut self, base: &BaseReader, key: &[u8], at: RevisionPair) -> Result<(), Error> {
-        let missing = || layout::missing("index", &layout::history_key(at));
-        let ((_, change), previous) = base.get_with_previous(key, at)?.ok_or_else(missing)?;
+    fn add_change(&mut self, db: &DbReader, key: &[u8], at: RevisionPair) -> Result<(), Error> {
+        let missing = || layout::missing("index", &layout::change_key(at));
+        let ((_, change), previous) = db.get_with_previous(key, at)?.ok_or_else(missing)?;
         match change {
             Version::Put { version: 1, .. } => return Ok(()),
             Version::Put { .. } => {}
@@ -122,9 +122,9 @@ impl TargetWalk {
         }
 
         if previous.as_ref().is_some_and(|(previous, _)| previous.main == at.main) {
-            self.freed_above += base.replaced_bytes(key, previous)?;
+            self.freed_above += db.replaced_bytes(key, previous)?;
         } else if at.main > self.oldest_retained {
-            self.freed += base.replaced_bytes(key, previous)?;
+            self.freed += db.replaced_bytes(key, previous)?;
         }
         Ok(())
     }

@@ -1,11 +1,11 @@
-//! Tells which key a row of `history` belongs to, even if the row is corrupt. The sweep can then drop that row.
+//! Tells which key a row of `changes` belongs to, even if the row is corrupt. The sweep can then drop that row.
 
 use std::borrow::Cow;
 
 use redb::ReadableTable;
 
 use crate::db::file::errors::InTable;
-use crate::db::schema::layout::{self, HistoryRow, HistoryValue};
+use crate::db::schema::layout::{self, ChangeRow, ChangeValue};
 use crate::model::error::Error;
 
 /// The key of a version, and whether the version deletes it.
@@ -22,15 +22,15 @@ impl<'r> RowOwner<'r> {
         row_key: &[u8],
         row: &'r [u8],
     ) -> Result<RowOwner<'r>, Error> {
-        let corruption = match layout::read_history_row(row_key, row) {
+        let corruption = match layout::read_change_row(row_key, row) {
             Ok(row) => {
-                return Ok(RowOwner { key: row.key.into(), is_tombstone: row.value == HistoryValue::Tombstone });
+                return Ok(RowOwner { key: row.key.into(), is_tombstone: row.value == ChangeValue::Tombstone });
             }
             Err(corruption) => corruption,
         };
 
         let written = layout::as_written(row_key, row);
-        let Ok(HistoryRow { key, .. }) = layout::checked_history_row(&written) else { return Err(corruption) };
+        let Ok(ChangeRow { key, .. }) = layout::checked_change_row(&written) else { return Err(corruption) };
         for index in index_tables {
             if let Some(is_tombstone) = is_tombstone_in(index, key, row_key)? {
                 return Ok(RowOwner { key: key.to_vec().into(), is_tombstone });
@@ -46,7 +46,7 @@ fn is_tombstone_in(
     key: &[u8],
     row_key: &[u8],
 ) -> Result<Option<bool>, Error> {
-    let at = layout::read_history_key(row_key)?;
+    let at = layout::read_change_key(row_key)?;
     let prefix = layout::key_prefix(key);
     let start = layout::index_key(&prefix, at);
     let end = layout::after_key(&prefix);

@@ -14,7 +14,7 @@ use redb::{ReadOnlyTable, ReadableTable};
 use super::merged_rows::MergedRows;
 use crate::db::file::errors::InTable;
 use crate::db::schema::layout::{self, Indexed, VersionAt, Versions};
-use crate::db::{BaseReader, Version};
+use crate::db::{DbReader, Version};
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
 
@@ -36,7 +36,7 @@ pub(crate) enum Tombstones {
     Uncompacted,
 }
 
-impl BaseReader {
+impl DbReader {
     /// The newest version of `key` at or below `at`, with its revision pair. Errors: `Io`, `Corrupt`.
     pub(crate) fn get(&self, key: &[u8], at: RevisionPair) -> Result<Option<VersionAt>, Error> {
         self.find_row(key, at, Tombstones::All, |mut row| row.newest(at).map(owned))

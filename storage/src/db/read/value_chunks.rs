@@ -1,4 +1,4 @@
-//! Reads the value of a version from its chunks in `history`.
+//! Reads the value of a version from its chunks in `changes`.
 
 use std::borrow::Cow;
 use std::iter;
@@ -8,7 +8,7 @@ use redb::{AccessGuard, Cursor, StorageError};
 
 use crate::db::file::errors::InTable;
 use crate::db::schema::chunk_check::ChunkCheck;
-use crate::db::schema::layout::{self, Encoding, HistoryRow, HistoryValue};
+use crate::db::schema::layout::{self, ChangeRow, ChangeValue, Encoding};
 use crate::model::error::Error;
 use crate::model::types::RevisionPair;
 
@@ -67,13 +67,13 @@ impl<'a> PinnedValue<'a> {
         row: Guard<'a>,
         behind: &mut impl Iterator<Item = ChunkRow<'a>>,
     ) -> Result<PinnedValue<'a>, Error> {
-        let at = layout::read_history_key(row_key.value()).map_err(|_| layout::belongs_nowhere(row_key.value()))?;
+        let at = layout::read_change_key(row_key.value()).map_err(|_| layout::belongs_nowhere(row_key.value()))?;
         let mut chain = ChunkCheck::default();
         if !chain.pass(row_key.value(), row.value())? {
             // Read the row again to get the error.
-            layout::read_history_row(row_key.value(), row.value())?;
+            layout::read_change_row(row_key.value(), row.value())?;
         }
-        let first = layout::checked_history_row(row.value())?.value.chunk().len();
+        let first = layout::checked_change_row(row.value())?.value.chunk().len();
         let mut rest = Vec::new();
         while chain.left() > 0 {
             let Some(next) = behind.next() else { break };
@@ -99,12 +99,12 @@ impl<'a> PinnedValue<'a> {
 
     /// How the value is encoded, if it is.
     pub(crate) fn encoding(&self) -> Result<Option<Encoding>, Error> {
-        Ok(if let HistoryValue::Encoded { encoding, .. } = self.row()?.value { Some(encoding) } else { None })
+        Ok(if let ChangeValue::Encoded { encoding, .. } = self.row()?.value { Some(encoding) } else { None })
     }
 
     /// The decoded first row.
-    pub(crate) fn row(&self) -> Result<HistoryRow<'_>, Error> {
-        layout::checked_history_row(self.row.value())
+    pub(crate) fn row(&self) -> Result<ChangeRow<'_>, Error> {
+        layout::checked_change_row(self.row.value())
     }
 
     /// The bytes of its rows and of a fetched value.

@@ -1,4 +1,4 @@
-//! Reads the values that `index` does not contain, from `history`, by the revision pair of their put.
+//! Reads the values that `index` does not contain, from `changes`, by the revision pair of their put.
 
 use std::ops::Bound;
 
@@ -7,17 +7,17 @@ use redb::{Cursor, ReadableTable};
 
 use super::changes::disagree;
 use super::value_chunks::PinnedValue;
-use crate::db::BaseReader;
+use crate::db::DbReader;
 use crate::db::file::errors::InTable;
-use crate::db::schema::layout::{self, HistoryValue};
+use crate::db::schema::layout::{self, ChangeValue};
 use crate::model::change::ChangeKind;
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
 
-/// A cursor in `history`.
-type HistoryCursor<'s> = Cursor<'s, &'static [u8], &'static [u8]>;
+/// A cursor in `changes`.
+type ChangeCursor<'s> = Cursor<'s, &'static [u8], &'static [u8]>;
 
-impl BaseReader {
+impl DbReader {
     /// The value of the put at `at`, wherever it is stored. Errors: `Io`; `Corrupt`, also if there is no such put.
     pub(crate) fn value(&self, at: RevisionPair) -> Result<Bytes, Error> {
         self.value_of(&self.fetched(self.read_version(&mut None, at)?, &mut self.files.caching_reader())?)
@@ -33,7 +33,7 @@ impl BaseReader {
         })
     }
 
-    /// Like `values`, but pins the pages instead of copying. The values must be stored in `history`. Errors: as
+    /// Like `values`, but pins the pages instead of copying. The values must be stored in `changes`. Errors: as
     /// `value`.
     pub(crate) fn on_pages(&self, revision_pairs: &[RevisionPair]) -> Result<Vec<PinnedValue<'_>>, Error> {
         let mut last = None;
@@ -46,23 +46,23 @@ impl BaseReader {
 
     fn value_of(&self, version: &PinnedValue<'_>) -> Result<Bytes, Error> {
         match version.row()?.value {
-            HistoryValue::Here(_)
-            | HistoryValue::Cut { .. }
-            | HistoryValue::InValueFile(_)
-            | HistoryValue::Encoded { .. } => Ok(version.value()),
-            HistoryValue::Tombstone => Err(Error::corrupt("history", "a deletion where a put was expected")),
-            HistoryValue::InIndex => match self.change(version)?.kind {
+            ChangeValue::Here(_)
+            | ChangeValue::Cut { .. }
+            | ChangeValue::InValueFile(_)
+            | ChangeValue::Encoded { .. } => Ok(version.value()),
+            ChangeValue::Tombstone => Err(Error::corrupt("history", "a deletion where a put was expected")),
+            ChangeValue::InIndex => match self.change(version)?.kind {
                 ChangeKind::Put { value, .. } => Ok(value),
                 ChangeKind::Tombstone => Err(disagree(version.at)),
             },
         }
     }
 
-    /// Reads the version at `at` from `history`. `last` has the revision and the cursor of the previous read, which
+    /// Reads the version at `at` from `changes`. `last` has the revision and the cursor of the previous read, which
     /// saves a seek if the two versions are adjacent. Errors: `Io`; `Corrupt`, also if the version is missing.
     fn read_version<'s>(
         &'s self,
-        last: &mut Option<(Revision, HistoryCursor<'s>)>,
+        last: &mut Option<(Revision, ChangeCursor<'s>)>,
         at: RevisionPair,
     ) -> Result<PinnedValue<'s>, Error> {
         let neighbour = last.take().filter(|(last, _)| at.main == *last || at.main == last.next());
@@ -72,8 +72,8 @@ impl BaseReader {
             *last = Some((at.main, rows));
             return Ok(version);
         }
-        let row_key = layout::history_key(at);
-        let mut rows = self.history.lower_bound(Bound::Included(row_key.as_slice())).in_table("history")?;
+        let row_key = layout::change_key(at);
+        let mut rows = self.changes.lower_bound(Bound::Included(row_key.as_slice())).in_table("history")?;
         let version =
             PinnedValue::next(&mut rows, |found| found == at)?.ok_or_else(|| layout::missing("history", &row_key))?;
         *last = Some((at.main, rows));

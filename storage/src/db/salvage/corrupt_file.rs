@@ -1,4 +1,4 @@
-//! Reads the readable rows of a corrupt base.
+//! Reads the readable rows of a corrupt database file.
 //!
 //! A walk reads a table until it hits corruption. It then finds a readable key after the corruption, reads backwards
 //! from there to the corruption, and continues forwards. So a corrupt page loses only its own rows. Each batch reopens
@@ -17,7 +17,7 @@ use crate::db::schema::layout;
 use crate::db::schema::meta::Meta;
 use crate::db::schema::tables::{Definition, KEPT_INDEX, TableId};
 use crate::db::usage::PAGE_BYTES;
-use crate::db::{BaseReader, Features, KeptHistory, open};
+use crate::db::{DbReader, Features, KeptHistory, open};
 use crate::fs::FileSystem;
 use crate::locks::lock;
 use crate::model::error::Error;
@@ -54,7 +54,7 @@ impl Met {
     }
 }
 
-/// A table of redb, and the table of base that its rows belong to.
+/// A table of redb, and the table of the database file that its rows belong to.
 #[derive(Clone, Copy)]
 struct StoredTable {
     id: TableId,
@@ -66,14 +66,14 @@ impl StoredTable {
         self.id.name()
     }
 
-    fn open(self, reader: &BaseReader) -> Result<ScannedRows, Error> {
+    fn open(self, reader: &DbReader) -> Result<ScannedRows, Error> {
         reader.txn.open_table(self.definition).in_table(self.name())
     }
 }
 
 /// The rows and gaps of one table of redb. It verifies no row.
 struct Walk<'a> {
-    base: &'a CorruptBase,
+    db: &'a CorruptDb,
     table: StoredTable,
     /// Where the next batch begins; `None` at the end.
     from: Option<Bound<Vec<u8>>>,
@@ -84,12 +84,12 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    fn new(base: &'a CorruptBase, table: StoredTable) -> Walk<'a> {
-        Walk { base, table, from: Some(Bound::Unbounded), last: None, gaps: 0, ready: VecDeque::new() }
+    fn new(db: &'a CorruptDb, table: StoredTable) -> Walk<'a> {
+        Walk { db, table, from: Some(Bound::Unbounded), last: None, gaps: 0, ready: VecDeque::new() }
     }
 
     fn read_batch(&mut self, from: Bound<Vec<u8>>) {
-        let (rows, end) = self.base.forward(self.table, from, self.last.clone());
+        let (rows, end) = self.db.forward(self.table, from, self.last.clone());
         self.push(rows);
 
         match end {
@@ -101,8 +101,8 @@ impl<'a> Walk<'a> {
 
     /// Finds the first readable row behind corruption, and goes on there.
     fn pass_gap(&mut self, error: Error) {
-        let on = if self.gaps < GAPS_MAX { self.base.readable_behind(self.table, self.last.as_deref()) } else { None };
-        let near = self.base.back(self.table, self.last.clone(), on.clone());
+        let on = if self.gaps < GAPS_MAX { self.db.readable_behind(self.table, self.last.as_deref()) } else { None };
+        let near = self.db.back(self.table, self.last.clone(), on.clone());
         let before = near.first().map(|(key, _)| key.clone()).or_else(|| on.clone());
 
         self.gaps += 1;
@@ -133,7 +133,7 @@ impl Iterator for Walk<'_> {
 
 /// A database file that no process has open.
 #[derive(Clone, Debug)]
-pub(crate) struct CorruptBase {
+pub(crate) struct CorruptDb {
     fs: Arc<dyn FileSystem>,
     file: PathBuf,
     cache_bytes: usize,
@@ -146,9 +146,9 @@ enum ReadEnd {
     Broken(Error),
 }
 
-impl CorruptBase {
-    pub(crate) fn new(fs: &Arc<dyn FileSystem>, file: PathBuf, cache_bytes: usize) -> CorruptBase {
-        CorruptBase { fs: Arc::clone(fs), file, cache_bytes }
+impl CorruptDb {
+    pub(crate) fn new(fs: &Arc<dyn FileSystem>, file: PathBuf, cache_bytes: usize) -> CorruptDb {
+        CorruptDb { fs: Arc::clone(fs), file, cache_bytes }
     }
 
     pub(crate) fn value_files(&self) -> Arc<ValueFiles> {
@@ -157,20 +157,20 @@ impl CorruptBase {
 
     /// Reads `meta`, which contains the expected count and sum of each table. Errors: `Corrupt`, `Io`.
     pub(crate) fn meta(&self) -> Result<Meta, Error> {
-        let CorruptBase { fs, file, cache_bytes } = self.clone();
+        let CorruptDb { fs, file, cache_bytes } = self.clone();
         catch_redb_panic(move || Ok(open::read_unchecked(&fs, &file, cache_bytes)?.meta))?
     }
 
     /// The row that says which versions are kept history.
     pub(crate) fn kept(&self) -> Result<Option<KeptHistory>, Error> {
-        let CorruptBase { fs, file, cache_bytes } = self.clone();
+        let CorruptDb { fs, file, cache_bytes } = self.clone();
         catch_redb_panic(move || Ok(open::read_unchecked(&fs, &file, cache_bytes)?.kept().cloned()))?
     }
 
     /// The features of the file; none if corruption hides them. Errors: `Io` for a newer format or an unknown feature,
     /// because such a file is not corrupt.
     pub(crate) fn features(&self) -> Result<Features, Error> {
-        match self.read(BaseReader::stored_format) {
+        match self.read(DbReader::stored_format) {
             Ok(format) => format.features(&format!("reading {}", self.file.display())),
             Err(_) => Ok(Features::NONE),
         }
@@ -182,7 +182,7 @@ impl CorruptBase {
     }
 
     fn lacks_table(&self, definition: Definition) -> bool {
-        let missing = move |reader: &BaseReader| {
+        let missing = move |reader: &DbReader| {
             Ok(matches!(reader.txn.open_table(definition), Err(redb::TableError::TableDoesNotExist(_))))
         };
         self.read(missing).unwrap_or(false)
@@ -195,9 +195,9 @@ impl CorruptBase {
 
     fn read<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&BaseReader) -> Result<T, Error> + Send + 'static,
+        work: impl FnOnce(&DbReader) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
-        let CorruptBase { fs, file, cache_bytes } = self.clone();
+        let CorruptDb { fs, file, cache_bytes } = self.clone();
         catch_redb_panic(move || work(&open::read_tables(&fs, &file, cache_bytes)?))?
     }
 
@@ -215,7 +215,7 @@ impl CorruptBase {
         let files = self.value_files();
         let mut reader = files.reader();
         let mut judged = |key: Vec<u8>, row: Vec<u8>| {
-            let checked = match layout::pointer(&key, &row).filter(|_| table == TableId::History) {
+            let checked = match layout::pointer(&key, &row).filter(|_| table == TableId::Changes) {
                 Some(value) => reader.read(value).map(drop),
                 None => layout::unseal(table.name(), &key, &row).map(drop),
             };

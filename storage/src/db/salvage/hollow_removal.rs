@@ -1,13 +1,13 @@
-//! Removes hollow versions from the new base after the WAL has been replayed.
+//! Removes hollow versions from the new database file after the WAL has been replayed.
 
 use std::iter;
 
 use super::*;
 use crate::db::read::old_versions::VersionSummary;
 use crate::db::schema::row_count::RowCount;
-use crate::db::schema::transaction::{BaseTxn, Rows};
+use crate::db::schema::transaction::{DbTxn, Rows};
 use crate::db::write::index_rows::{self, KeyRow};
-use crate::db::{BaseReader, Totals};
+use crate::db::{DbReader, Totals};
 
 /// Keys in one commit.
 const KEYS: usize = 1000;
@@ -24,7 +24,7 @@ struct Doomed {
     left_out: bool,
 }
 
-impl Base {
+impl Db {
     /// Removes hollow versions, and the whole key if its newest version is hollow. If anything is removed, the current
     /// revision becomes the compacted revision. Returns the losses. Errors: `Io`, `Corrupt`.
     pub(crate) fn take_out(&self, hollow: &Hollow) -> Result<Vec<Lost>, Error> {
@@ -53,7 +53,7 @@ impl Base {
     }
 }
 
-impl BaseReader {
+impl DbReader {
     fn doomed(&self, key: &Bytes, hollow: &BTreeMap<RevisionPair, String>) -> Result<Doomed, Error> {
         let prefix = layout::key_prefix(key);
         let mut doomed = Doomed { key: key.clone(), rows: Vec::new(), gone: Vec::new(), lease: 0, left_out: false };
@@ -83,13 +83,13 @@ impl BaseReader {
     }
 }
 
-fn take_out(txn: &BaseTxn<'_>, before: &Meta, doomed: Vec<Doomed>) -> Result<Meta, Error> {
+fn take_out(txn: &DbTxn<'_>, before: &Meta, doomed: Vec<Doomed>) -> Result<Meta, Error> {
     let revision = before.applied.revision;
     let applied = Applied { compacted: revision, ..before.applied };
     let mut meta = Meta { applied, cursor: Meta::NEW.cursor, ..*before };
     let open = |table| Rows::open(txn, table, &before.sums);
     let mut index = open(TableId::Index)?;
-    let mut history = open(TableId::History)?;
+    let mut changes = open(TableId::Changes)?;
     let mut attached = open(TableId::LeaseKeys)?;
     let mut revision_pairs = Vec::new();
     for Doomed { key, rows, gone, lease, left_out } in doomed {
@@ -109,9 +109,9 @@ fn take_out(txn: &BaseTxn<'_>, before: &Meta, doomed: Vec<Doomed>) -> Result<Met
         attached.remove(&[&lease.to_be_bytes(), key.as_ref()].concat())?;
     }
     revision_pairs.sort_unstable();
-    revision_pairs.into_iter().try_for_each(|at| history.remove_version(at))?;
+    revision_pairs.into_iter().try_for_each(|at| changes.remove_version(at))?;
     index.close(&mut meta.sums);
-    history.close(&mut meta.sums);
+    changes.close(&mut meta.sums);
     attached.close(&mut meta.sums);
     meta.write(txn.redb)?;
     Ok(meta)

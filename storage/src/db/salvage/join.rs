@@ -7,23 +7,23 @@ use super::sort::{SortRecord, Sorted};
 use super::*;
 use crate::db::schema::chunk_check::ChunkCheck;
 use crate::db::schema::kept_index::Partition;
-use crate::db::schema::layout::{HistoryValue, Stored};
+use crate::db::schema::layout::{ChangeValue, Stored};
 use crate::model::change::{Change, ChangeKind};
 
-/// The result of joining `index` and `history`. Uses memory only for corrupt versions and for sorting.
+/// The result of joining `index` and `changes`. Uses memory only for corrupt versions and for sorting.
 #[derive(Debug, Default)]
 pub(super) struct Join {
     pub(super) lost: Vec<Lost>,
     /// Versions that are not copied, each with its key and a description of the loss.
     pub(super) bad: BTreeMap<RevisionPair, (Bytes, String)>,
-    /// The keys in `history` of rows that belong to no version.
+    /// The keys in `changes` of rows that belong to no version.
     pub(super) stale: BTreeSet<RevisionPair>,
     /// Versions that are copied although a field is lost.
     pub(super) hollow: Hollow,
-    /// Versions found only in `history`.
+    /// Versions found only in `changes`.
     alone: BTreeMap<RevisionPair, RebuiltKind>,
     pub(super) rebuilt: Rebuilt,
-    /// Rows of `history` reconstructed from `index`.
+    /// Rows of `changes` reconstructed from `index`.
     pub(super) made: BTreeMap<RevisionPair, (Vec<u8>, Vec<u8>)>,
     /// Keys that lost their newest version so far, with that version's revision pair.
     missing: BTreeMap<Bytes, RevisionPair>,
@@ -35,11 +35,11 @@ pub(super) struct Join {
     pub(super) newest: Revision,
     good: u64,
     index: Index,
-    /// The sum of all rows of `history`. Altered rows count too, because their stored checksum is usually intact.
+    /// The sum of all rows of `changes`. Altered rows count too, because their stored checksum is usually intact.
     sum: Sum,
     /// The version being read chunk by chunk, if `index` has it and it is intact so far.
     open: Option<(JoinEntry, ChunkCheck)>,
-    /// The end of the current unreadable range of `history`; `Some(None)` if it reaches the end of the table.
+    /// The end of the current unreadable range of `changes`; `Some(None)` if it reaches the end of the table.
     gap: Option<Option<Vec<u8>>>,
 }
 
@@ -58,7 +58,7 @@ struct Index {
     exact: bool,
 }
 
-/// One version as an index key and row. Entries are sorted by revision pair, like `history`.
+/// One version as an index key and row. Entries are sorted by revision pair, like `changes`.
 #[derive(Debug)]
 struct JoinEntry {
     at: RevisionPair,
@@ -68,7 +68,7 @@ struct JoinEntry {
 
 impl Join {
     pub(super) fn new(
-        source: &CorruptBase,
+        source: &CorruptDb,
         target: &SalvageTarget<'_>,
         meta: Option<&Meta>,
         attached_exact: bool,
@@ -80,13 +80,13 @@ impl Join {
         join.index.exact =
             join.index.gaps.is_empty() && join.index.altered.is_empty() && expected == Some(join.index.sum);
         let mut entries = sorter.finish()?.peekable();
-        source.walk(TableId::History, |met| join.history(met, &mut entries))?;
+        source.walk(TableId::Changes, |met| join.changes(met, &mut entries))?;
         join.close()?;
         join.up_to(None, &mut entries)?;
         if let Some(meta) = meta.filter(|_| attached_exact) {
             join.rebuild(source, meta)?;
         }
-        join.settle(meta.map(|meta| meta.sums.of(TableId::History).rows));
+        join.settle(meta.map(|meta| meta.sums.of(TableId::Changes).rows));
         Ok(join)
     }
 
@@ -95,7 +95,7 @@ impl Join {
         self.missing.contains_key(key) || self.doubtful.contains(key)
     }
 
-    fn walk_index(&mut self, source: &CorruptBase, sorter: &mut Sorter) -> Result<(), Error> {
+    fn walk_index(&mut self, source: &CorruptDb, sorter: &mut Sorter) -> Result<(), Error> {
         let mut last_prefix = Vec::new();
         source.walk_partitions(TableId::Index, |met, partition| {
             match met {
@@ -115,7 +115,7 @@ impl Join {
                         let key = layout::index_key(prefix, version.0);
                         let row = layout::index_row(&key, std::slice::from_ref(&version));
                         let len = u32::try_from(key.len()).unwrap_or(u32::MAX).to_le_bytes();
-                        sorter.push(layout::history_key(version.0).to_vec(), [&len, key.as_slice(), &row].concat())?;
+                        sorter.push(layout::change_key(version.0).to_vec(), [&len, key.as_slice(), &row].concat())?;
                     }
                 }
                 Met::Altered(key, ..) => drop(self.index.altered.insert(key)),
@@ -134,9 +134,9 @@ impl Join {
         })
     }
 
-    fn history(&mut self, met: Met, entries: &mut Peekable<Sorted>) -> Result<(), Error> {
+    fn changes(&mut self, met: Met, entries: &mut Peekable<Sorted>) -> Result<(), Error> {
         if let Met::Row(row_key, row) | Met::Altered(row_key, row, _) = &met {
-            self.sum.add(TableId::History, row_key, row);
+            self.sum.add(TableId::Changes, row_key, row);
         }
         if let (Met::Row(row_key, row), Some((_, chain))) = (&met, &mut self.open)
             && layout::is_chunk(row_key)
@@ -152,7 +152,7 @@ impl Join {
                 if layout::is_chunk(&row_key) {
                     return Ok(());
                 }
-                let at = layout::read_history_key(&row_key)?;
+                let at = layout::read_change_key(&row_key)?;
                 match take_if(entries, |other| *other == *row_key)? {
                     Some(entry) => self.both(entry, &row_key, &row),
                     None => self.history_alone(at, &row_key, &row),
@@ -188,7 +188,7 @@ impl Join {
     fn up_to(&mut self, row_key: Option<&[u8]>, entries: &mut Peekable<Sorted>) -> Result<(), Error> {
         while let Some(entry) = take_if(entries, |other| row_key.is_none_or(|row_key| other < row_key))? {
             let unreadable = self.gap.as_ref().is_some_and(|end| {
-                end.as_ref().is_none_or(|end| layout::history_key(entry.at).as_slice() < end.as_slice())
+                end.as_ref().is_none_or(|end| layout::change_key(entry.at).as_slice() < end.as_slice())
             });
             self.index_alone(&entry, unreadable)?;
         }
@@ -198,11 +198,11 @@ impl Join {
     /// Handles a version with two intact rows. They must agree, and the rest of the value must follow.
     fn both(&mut self, entry: JoinEntry, row_key: &[u8], row: &[u8]) -> Result<(), Error> {
         let (key, version) = entry.read()?;
-        let stored = layout::read_history_row(row_key, row)?;
+        let stored = layout::read_change_row(row_key, row)?;
         let fits = match (version, stored.value) {
-            (Indexed::Tombstone, HistoryValue::Tombstone) => true,
-            (Indexed::Put { value: Stored::Inline(_), .. }, HistoryValue::InIndex) => true,
-            (Indexed::Put { value: Stored::History(len), .. }, stored) => stored.len() == Some(len),
+            (Indexed::Tombstone, ChangeValue::Tombstone) => true,
+            (Indexed::Put { value: Stored::Inline(_), .. }, ChangeValue::InIndex) => true,
+            (Indexed::Put { value: Stored::InChanges(len), .. }, stored) => stored.len() == Some(len),
             _ => false,
         };
         let mut chain = ChunkCheck::default();
@@ -239,7 +239,7 @@ impl Join {
         Ok(())
     }
 
-    /// Keeps a version by reconstructing its history row from `index`. A value stored in `history` is lost.
+    /// Keeps a version by reconstructing its history row from `index`. A value stored in `changes` is lost.
     fn keep(&mut self, key: &Bytes, at: RevisionPair, version: Indexed<'_>, missing: &str) {
         let kind = match hollowed(version.to_version()) {
             Version::Put { create, version, lease, value: IndexValue::Inline(value) } => {
@@ -247,18 +247,18 @@ impl Join {
             }
             _ => ChangeKind::Tombstone,
         };
-        if matches!(version, Indexed::Put { value: Stored::History(_), .. }) {
+        if matches!(version, Indexed::Put { value: Stored::InChanges(_), .. }) {
             self.hollow.insert(key, at, Unknown { value: true, ..Unknown::default() }, missing.to_owned());
         }
-        let row_key = layout::history_key(at).to_vec();
-        let row = layout::history_row(&row_key, &Change { key: key.clone(), at, kind });
+        let row_key = layout::change_key(at).to_vec();
+        let row = layout::change_row(&row_key, &Change { key: key.clone(), at, kind });
         self.made.insert(at, (row_key, row));
         self.good(key, at);
     }
 
     /// Handles a version without an index row. Its numbers, its lease and any inline value are lost.
     fn history_alone(&mut self, at: RevisionPair, row_key: &[u8], row: &[u8]) -> Result<(), Error> {
-        let row = layout::read_history_row(row_key, row)?;
+        let row = layout::read_change_row(row_key, row)?;
         self.stale.insert(at);
         if !self.index.exact {
             self.alone.insert(at, RebuiltKind::of(&row.value));
@@ -267,10 +267,10 @@ impl Join {
         Ok(())
     }
 
-    /// Rebuilds the versions that `index` lacks from their known fields. Requires a complete `history`, because only
+    /// Rebuilds the versions that `index` lacks from their known fields. Requires a complete `changes`, because only
     /// then is the set of versions certain.
-    fn rebuild(&mut self, source: &CorruptBase, meta: &Meta) -> Result<(), Error> {
-        let expected = meta.sums.of(TableId::History);
+    fn rebuild(&mut self, source: &CorruptDb, meta: &Meta) -> Result<(), Error> {
+        let expected = meta.sums.of(TableId::Changes);
         let all_known = self.sum == expected && self.good + self.alone.len() as u64 == expected.rows;
         if self.alone.is_empty() || !all_known || !self.bad.keys().eq(self.alone.keys()) {
             return Ok(());
@@ -344,7 +344,7 @@ fn entry((row_key, value): SortRecord) -> Result<JoinEntry, Error> {
     let (len, rest) = value.split_first_chunk().ok_or_else(corrupt)?;
     let len = u32::from_le_bytes(*len) as usize;
     let (key, row) = rest.split_at_checked(len).ok_or_else(corrupt)?;
-    Ok(JoinEntry { at: layout::read_history_key(&row_key)?, key: key.to_vec(), row: row.to_vec() })
+    Ok(JoinEntry { at: layout::read_change_key(&row_key)?, key: key.to_vec(), row: row.to_vec() })
 }
 
 fn user_key(key: &[u8]) -> Option<Bytes> {

@@ -1,17 +1,17 @@
-//! A salvage: builds a new base from everything that is intact in a corrupt one.
+//! A salvage: builds a new database file from everything that is intact in a corrupt one.
 //!
-//! Each version has two rows. `index` contains its numbers and a small value. `history` contains its key and a large
+//! Each version has two rows. `index` contains its numbers and a small value. `changes` contains its key and a large
 //! value, possibly continued in further rows. A salvage joins the readable rows of both tables. It copies a version if
 //! all its rows are intact and agree, or if the history row is missing and the index row contains everything. Otherwise
 //! the surviving row identifies the lost key and revision.
 //!
 //! Replaying the WAL needs all versions, but rarely their values. So a version that certainly existed and lacks known
 //! fields is kept temporarily as *hollow* (`hollow_versions.rs`). This covers a version without its value, and a
-//! version found only in a complete `history`. Hollow versions are removed after the replay.
+//! version found only in a complete `changes`. Hollow versions are removed after the replay.
 //!
 //! If any version is missing, the past is incomplete, so the current revision becomes the compacted revision. A key
 //! that lost its newest version is left out entirely, because an older version would appear to be current.
-//! Kept history survives only if base has lost nothing.
+//! Kept history survives only if the database file has lost nothing.
 
 pub(super) mod corrupt_file;
 mod hollow_removal;
@@ -34,13 +34,13 @@ use self::rebuilt_index::Rebuilt;
 use self::small_tables::Small;
 use self::sort::Sorter;
 use super::copy::builder::Builder;
-use super::salvage::corrupt_file::{CorruptBase, Met};
+use super::salvage::corrupt_file::{CorruptDb, Met};
 use super::schema::chunk_check::ChunkCheck;
 use super::schema::layout::{self, Indexed, Quoted, VersionAt};
 use super::schema::meta::Meta;
 use super::schema::tables::{Sum, TableId};
-use super::write::history_rows::{self, Page};
-use super::{Base, IndexValue, KeptHistory, Version};
+use super::write::change_rows::{self, Page};
+use super::{Db, IndexValue, KeptHistory, Version};
 use crate::fs::FileSystem;
 use crate::memtable::rows::Applied;
 use crate::model::error::Error;
@@ -59,10 +59,10 @@ pub struct Lost {
     pub what: String,
 }
 
-/// The result of salvaging a base.
+/// The result of salvaging a database file.
 #[derive(Debug)]
 pub(crate) struct Salvaged {
-    pub(crate) base: Base,
+    pub(crate) db: Db,
     pub(crate) lost: Vec<Lost>,
     /// True if all data needed to replay the WAL is present, apart from the lost fields of hollow versions.
     pub(crate) whole: bool,
@@ -72,7 +72,7 @@ pub(crate) struct Salvaged {
     pub(crate) swept: Revision,
 }
 
-/// The location and memory limits of the new base.
+/// The location and memory limits of the new database file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SalvageTarget<'a> {
     pub(crate) fs: &'a Arc<dyn FileSystem>,
@@ -92,9 +92,9 @@ impl SalvageTarget<'_> {
     }
 }
 
-/// Makes a new base. Errors: `Corrupt` if no table can be opened; `Io` for a newer format or an unknown feature;
-/// `NoSpace`, `Io` of the new one.
-pub(crate) fn salvage(source: &CorruptBase, target: &SalvageTarget<'_>) -> Result<Salvaged, Error> {
+/// Makes a new database file. Errors: `Corrupt` if no table can be opened; `Io` for a newer format or an unknown
+/// feature; `NoSpace`, `Io` of the new one.
+pub(crate) fn salvage(source: &CorruptDb, target: &SalvageTarget<'_>) -> Result<Salvaged, Error> {
     let features = source.features()?;
     let meta = source.meta();
     if let Err(error) = &meta
@@ -121,16 +121,16 @@ pub(crate) fn salvage(source: &CorruptBase, target: &SalvageTarget<'_>) -> Resul
     }
     let mut copy = Copy { join: &join, builder: &mut builder, attached: target.sorter("leases"), small: &small };
     copy.index(source)?;
-    copy.history(source)?;
+    copy.changes(source)?;
     let attached = copy.attached;
     small.write(source, &mut builder, attached)?;
     let (applied, cursor) = applied(&join, meta.as_ref().ok(), whole, target.now_ms.max(small.last_mark_ms));
-    let base = builder.finish(applied, cursor)?;
-    base.reader()?.find_stranded(&join.hollow)?;
-    Ok(Salvaged { base, lost, whole: whole && small.whole, hollow: join.hollow, swept })
+    let db = builder.finish(applied, cursor)?;
+    db.reader()?.find_stranded(&join.hollow)?;
+    Ok(Salvaged { db, lost, whole: whole && small.whole, hollow: join.hollow, swept })
 }
 
-impl Base {
+impl Db {
     /// Records the compaction behind a sweep up to `swept`, if the WAL has lost it. Otherwise a read of an old revision
     /// would lack the swept versions. Errors: `Io`, `Corrupt`.
     pub(crate) fn compact_swept(&self, swept: Revision) -> Result<(), Error> {
@@ -150,7 +150,8 @@ impl Base {
     }
 }
 
-/// The applied state and sweep cursor of the new base. If a version is missing, all older revisions count as compacted.
+/// The applied state and sweep cursor of the new database file. If a version is missing, all older revisions count as
+/// compacted.
 fn applied(join: &Join, meta: Option<&Meta>, whole: bool, now_ms: u64) -> (Applied, RevisionPair) {
     let Some(meta) = meta else {
         let revision = join.newest.max(Revision::FIRST);
@@ -175,7 +176,7 @@ struct Copy<'a> {
 }
 
 impl Copy<'_> {
-    fn index(&mut self, source: &CorruptBase) -> Result<(), Error> {
+    fn index(&mut self, source: &CorruptDb) -> Result<(), Error> {
         let mut last = Vec::new();
         let mut sound = Vec::new();
         let mut rebuilt = self.join.rebuilt.keys().peekable();
@@ -241,27 +242,27 @@ impl Copy<'_> {
     }
 
     /// Writes the intact history rows and those reconstructed from `index`.
-    fn history(&mut self, source: &CorruptBase) -> Result<(), Error> {
+    fn changes(&mut self, source: &CorruptDb) -> Result<(), Error> {
         let join = self.join;
         let builder = &mut *self.builder;
         let mut made = join.made.iter().peekable();
         let left_out =
-            |row_key: &[u8], row: &[u8]| layout::read_history_row(row_key, row).map(|row| join.is_left_out(row.key));
+            |row_key: &[u8], row: &[u8]| layout::read_change_row(row_key, row).map(|row| join.is_left_out(row.key));
         let files = source.value_files();
         let mut chain = None;
         let mut reader = files.reader();
         let mut page = Page::EMPTY;
-        source.walk(TableId::History, |met| {
+        source.walk(TableId::Changes, |met| {
             let Met::Row(row_key, row) = met else { return Ok(()) };
             if layout::is_chunk(&row_key) {
                 let follows = chain.as_mut().is_some_and(|chain: &mut ChunkCheck| chain.pass(&row_key, &row).is_ok());
-                return if follows { builder.append(TableId::History, &row_key, &row) } else { Ok(()) };
+                return if follows { builder.append(TableId::Changes, &row_key, &row) } else { Ok(()) };
             }
-            let at = layout::read_history_key(&row_key)?;
+            let at = layout::read_change_key(&row_key)?;
             chain = None;
             while let Some((_, (row_key, row))) = made.next_if(|(other, _)| **other < at) {
                 if !left_out(row_key, row)? {
-                    builder.append(TableId::History, row_key, row)?;
+                    builder.append(TableId::Changes, row_key, row)?;
                 }
             }
             let replaced = join.bad.contains_key(&at) || join.stale.contains(&at) || join.made.contains_key(&at);
@@ -269,26 +270,26 @@ impl Copy<'_> {
                 return Ok(());
             }
             if let Some(value) = layout::pointer(&row_key, &row) {
-                let key = layout::read_history_row(&row_key, &row)?.key;
+                let key = layout::read_change_row(&row_key, &row)?.key;
                 let mut rows = Vec::new();
-                history_rows::push_value(at, key, &reader.read(value)?, &mut page, &mut rows);
-                return rows.iter().try_for_each(|(row_key, row)| builder.append(TableId::History, row_key, row));
+                change_rows::push_value(at, key, &reader.read(value)?, &mut page, &mut rows);
+                return rows.iter().try_for_each(|(row_key, row)| builder.append(TableId::Changes, row_key, row));
             }
             chain.get_or_insert_with(ChunkCheck::default).pass(&row_key, &row)?;
-            builder.append(TableId::History, &row_key, &row)
+            builder.append(TableId::Changes, &row_key, &row)
         })?;
         made.try_for_each(
             |(_, (row_key, row))| {
-                if left_out(row_key, row)? { Ok(()) } else { builder.append(TableId::History, row_key, row) }
+                if left_out(row_key, row)? { Ok(()) } else { builder.append(TableId::Changes, row_key, row) }
             },
         )
     }
 }
 
-/// Replaces a value stored in `history` with an empty inline value.
+/// Replaces a value stored in `changes` with an empty inline value.
 fn hollowed(version: Version) -> Version {
     match version {
-        Version::Put { create, version, lease, value: IndexValue::History(_) } => {
+        Version::Put { create, version, lease, value: IndexValue::InChanges(_) } => {
             Version::Put { create, version, lease, value: IndexValue::Inline(Bytes::new()) }
         }
         other => other,

@@ -1,9 +1,9 @@
-//! Rebuilds versions that lost their index rows from `history`, as far as possible.
+//! Rebuilds versions that lost their index rows from `changes`, as far as possible.
 
 use super::*;
-use crate::db::schema::layout::HistoryValue;
+use crate::db::schema::layout::ChangeValue;
 
-/// The versions to rebuild, by key. Used only if `history` is complete, so that the set of versions is certain.
+/// The versions to rebuild, by key. Used only if `changes` is complete, so that the set of versions is certain.
 #[derive(Debug, Default)]
 pub(super) struct Rebuilt {
     keys: BTreeMap<Bytes, BTreeMap<RevisionPair, RebuiltKind>>,
@@ -13,18 +13,18 @@ pub(super) struct Rebuilt {
     oldest_retained: Revision,
 }
 
-/// The kind of a version according to `history`.
+/// The kind of a version according to `changes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RebuiltKind {
     Tombstone,
-    /// A put with a value of this length in `history`; `None` if the value was in `index`.
+    /// A put with a value of this length in `changes`; `None` if the value was in `index`.
     Put(Option<u64>),
 }
 
 impl RebuiltKind {
-    pub(super) fn of(value: &HistoryValue<'_>) -> RebuiltKind {
+    pub(super) fn of(value: &ChangeValue<'_>) -> RebuiltKind {
         match value {
-            HistoryValue::Tombstone => RebuiltKind::Tombstone,
+            ChangeValue::Tombstone => RebuiltKind::Tombstone,
             stored => RebuiltKind::Put(stored.len()),
         }
     }
@@ -44,7 +44,7 @@ impl Rebuilt {
     /// Looks up the leases of these keys. `lease_keys` must be intact.
     pub(super) fn new(
         keys: BTreeMap<Bytes, BTreeMap<RevisionPair, RebuiltKind>>,
-        source: &CorruptBase,
+        source: &CorruptDb,
         meta: &Meta,
     ) -> Result<Rebuilt, Error> {
         let oldest_retained = meta.applied.compacted.max(meta.cursor.main);
@@ -93,7 +93,7 @@ impl Rebuilt {
                     let unknown = Unknown { value: len.is_none(), numbers: numbers.is_none(), lease: lease.is_none() };
                     hollow.insert(key, at, unknown, unknown.to_string());
                     let (create, version) = numbers.unwrap_or((at.main, 1));
-                    let value = len.map_or(IndexValue::Inline(Bytes::new()), IndexValue::History);
+                    let value = len.map_or(IndexValue::Inline(Bytes::new()), IndexValue::InChanges);
                     Version::Put { create, version, lease: lease.unwrap_or(0), value }
                 }
             };

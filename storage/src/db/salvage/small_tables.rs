@@ -1,4 +1,4 @@
-//! Salvages the small tables of a corrupt base.
+//! Salvages the small tables of a corrupt database file.
 
 use super::*;
 use crate::db::schema::access_rows;
@@ -25,7 +25,7 @@ pub(super) struct Small {
 const WRITTEN: [TableId; 4] = [TableId::Leases, TableId::Alarms, TableId::Writers, TableId::Marks];
 
 impl Small {
-    pub(super) fn read(source: &CorruptBase, meta: Option<&Meta>, lost: &mut Vec<Lost>) -> Result<Small, Error> {
+    pub(super) fn read(source: &CorruptDb, meta: Option<&Meta>, lost: &mut Vec<Lost>) -> Result<Small, Error> {
         let mut small = Small { whole: true, ..Small::default() };
         let has_access = meta.map_or_else(|| !source.lacks(TableId::Access), |meta| meta.sums.has(TableId::Access));
         // Authentication is on unless an intact row says otherwise: corruption must not open a store to everybody.
@@ -77,7 +77,7 @@ impl Small {
     }
 
     /// Writes the intact rows and `lease_keys`.
-    pub(super) fn write(&self, source: &CorruptBase, builder: &mut Builder, attached: Sorter) -> Result<(), Error> {
+    pub(super) fn write(&self, source: &CorruptDb, builder: &mut Builder, attached: Sorter) -> Result<(), Error> {
         let copy = |builder: &mut Builder, table: TableId| {
             source.walk(table, |met| match met {
                 Met::Row(key, row) if is_sound(table, &key, &row) => builder.append(table, &key, &row),
@@ -95,7 +95,7 @@ impl Small {
 
     /// Writes `lease_keys` from the keys that name a lease. A key may name a lease that it is detached from, and only
     /// the old table shows this. So if the old table is intact, only keys listed there are written.
-    fn write_attached(&self, source: &CorruptBase, builder: &mut Builder, attached: Sorter) -> Result<(), Error> {
+    fn write_attached(&self, source: &CorruptDb, builder: &mut Builder, attached: Sorter) -> Result<(), Error> {
         let mut attached = attached.finish()?.peekable();
         let table = TableId::LeaseKeys;
         if !self.attached_exact {

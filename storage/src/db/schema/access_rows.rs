@@ -16,7 +16,7 @@ use redb::ReadableTable;
 
 use super::layout;
 use super::tables::{Sums, TableId};
-use super::transaction::{BaseTxn, Rows};
+use super::transaction::{DbTxn, Rows};
 use crate::db::file::errors::InTable;
 use crate::model::access::{Access, PasswordHash, Permission, Role, User};
 use crate::model::error::Error;
@@ -27,7 +27,7 @@ const ROLE: u8 = b'r';
 const USER: u8 = b'u';
 
 /// Makes the table equal to `access`. Only rows that differ are written.
-pub(crate) fn write(txn: &BaseTxn<'_>, sums: &mut Sums, access: &Access) -> Result<(), Error> {
+pub(crate) fn write(txn: &DbTxn<'_>, sums: &mut Sums, access: &Access) -> Result<(), Error> {
     let mut table = Rows::open(txn, TableId::Access, sums)?;
     let mut new = rows(access);
     let mut gone = Vec::new();

@@ -1,6 +1,6 @@
-//! Checks that the chunks of a value in `history` are in order and complete.
+//! Checks that the chunks of a value in `changes` are in order and complete.
 
-use super::layout::{self, Encoding, HistoryValue};
+use super::layout::{self, ChangeValue, Encoding};
 use crate::model::error::Error;
 use crate::model::types::RevisionPair;
 
@@ -27,11 +27,11 @@ impl ChunkCheck {
         let (at, number) = layout::read_revision_key(key)?;
         if number == 0 && !layout::is_chunk(key) {
             self.end()?;
-            let read = layout::read_history_row(key, row).ok();
+            let read = layout::read_change_row(key, row).ok();
             let left = match read.map(|read| read.value) {
                 Some(
-                    HistoryValue::Cut { len, chunk }
-                    | HistoryValue::Encoded { encoding: Encoding { steps_len: len, .. }, chunk },
+                    ChangeValue::Cut { len, chunk }
+                    | ChangeValue::Encoded { encoding: Encoding { steps_len: len, .. }, chunk },
                 ) => Some(len.checked_sub(chunk.len() as u64).ok_or_else(|| layout::belongs_nowhere(key))?),
                 other => other.map(|_| 0),
             };

@@ -1,4 +1,4 @@
-//! Whether base compresses values, and the bytes that this saves. It is the row `compression` of `meta`.
+//! Whether the database file compresses values, and the bytes that this saves. It is the row `compression` of `meta`.
 //!
 //! ```text
 //! compression  is on u8 · differenced i64 · backlog from i64 · backlog end i64 ·
@@ -14,7 +14,7 @@ use redb::{ReadableTable, Table};
 use super::layout;
 use super::meta::Meta;
 use super::meta_rows::{read_row, remove_row, write_row};
-use crate::db::{Base, BaseReader};
+use crate::db::{Db, DbReader};
 use crate::model::error::Error;
 use crate::model::types::Revision;
 
@@ -60,7 +60,7 @@ impl EncodedBytes {
         self.compressed.saved() + self.deltas.saved()
     }
 
-    /// Counts a row of `history` that was written or removed.
+    /// Counts a row of `changes` that was written or removed.
     pub(crate) fn changed(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
         if let Some(encoding) = old.and_then(|row| layout::encoding(key, row)) {
             let bytes = self.of(encoding);
@@ -144,7 +144,7 @@ impl fmt::Display for Compression {
     }
 }
 
-impl Base {
+impl Db {
     /// Stores the setting for the values to come, in one durable commit. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn set_compression(&self, is_on: bool) -> Result<(), Error> {
         self.commit(|txn, before| {
@@ -155,7 +155,7 @@ impl Base {
     }
 }
 
-impl BaseReader {
+impl DbReader {
     pub(crate) fn compression(&self) -> Compression {
         self.meta.compression
     }

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | 1 | the first layout |
 //! | 2 | alarms that the store raised itself |
-//! | 3 | several versions of a key in a row of `index`, and values in several rows of `history` |
+//! | 3 | several versions of a key in a row of `index`, and values in several rows of `changes` |
 //! | 4 | users or roles |
 //! | 5 | kept history; perhaps users |
 //! | 6 | value files; perhaps users; kept history if the row `keeps` says so |
@@ -123,7 +123,7 @@ impl Features {
         Features(if is_used { self.0 | feature.bit() } else { self.0 & !feature.bit() })
     }
 
-    /// True if rows point into a log of either kind.
+    /// True if rows point into a WAL of either kind.
     pub(crate) fn has_value_files(self) -> bool {
         self != self.without_value_files()
     }

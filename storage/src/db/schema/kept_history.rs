@@ -11,8 +11,8 @@
 //! busy gaps, and end with a mark at the next number. Earlier releases drop that mark too, and then no longer show
 //! those deletions.
 //!
-//! The Kubernetes clusters come last. Each has the form of a gap that begins at the third lowest number, with its prefix
-//! as the start and the revision of its deletion as the end. Earlier releases drop these too.
+//! The Kubernetes clusters come last. Each has the form of a gap that begins at the third lowest number, with its
+//! prefix as the start and the revision of its deletion as the end. Earlier releases drop these too.
 //!
 //! Flush and sweep take the oldest retained revision from this row, so it is durable before a version below it is
 //! dropped. The row has the policy too: a program that opens the directory without naming one drops no kept history.
@@ -27,9 +27,9 @@ use super::features::Feature;
 use super::meta::Meta;
 use super::meta_rows::{read_row, remove_row, write_row};
 use super::tables::META;
-use crate::db::Base;
+use crate::db::Db;
 use crate::db::file::errors::InTable;
-use crate::memtable::PartData;
+use crate::memtable::MemtableData;
 use crate::model::clusters::{ClusterSkips, KnownClusters};
 use crate::model::error::Error;
 use crate::model::fields::Fields;
@@ -44,7 +44,7 @@ const END_OF_BUSY_GAPS: Revision = Revision(i64::MIN);
 const END_OF_GAPS_WITH_DELETIONS: Revision = Revision(i64::MIN + 1);
 const CLUSTER: Revision = Revision(i64::MIN + 2);
 
-/// The versions that base keeps below the compacted revision.
+/// The versions that database file keeps below the compacted revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeptHistory {
     pub(crate) policy: HistoryPolicy,
@@ -178,16 +178,17 @@ impl KeptHistory {
         KeptHistory::read(&txn.open_table(META).in_table("meta")?, meta)
     }
 
-    /// Reads the row, if base keeps history, and stores the forgotten ranges and the clusters of a memtable in it.
-    pub(crate) fn store_part(
+    /// Reads the row, if the database file keeps history, and stores the forgotten ranges and the clusters of a
+    /// memtable in it.
+    pub(crate) fn store_memtable(
         txn: &WriteTransaction,
         meta: &Meta,
-        part: &PartData,
+        memtable: &MemtableData,
     ) -> Result<Option<KeptHistory>, Error> {
         let Some(mut kept) = KeptHistory::read_in(txn, meta)? else { return Ok(None) };
         let known = kept.clusters.0.len();
-        let mut has_changed = !part.forgotten.is_empty();
-        for change in &part.changes {
+        let mut has_changed = !memtable.forgotten.is_empty();
+        for change in &memtable.changes {
             has_changed |= kept.clusters.learn(change);
         }
         if kept.clusters.0.len() > known {
@@ -196,7 +197,7 @@ impl KeptHistory {
         }
 
         if has_changed {
-            kept.forget(&part.forgotten);
+            kept.forget(&memtable.forgotten);
             kept.write(txn)?;
         }
         Ok(Some(kept))
@@ -299,7 +300,7 @@ fn read_key(fields: &mut Fields<'_>) -> Result<Key, Error> {
     Key::new(read_bytes(fields)?).map_err(|_| Error::corrupt("meta", "the kept history names an empty key"))
 }
 
-impl Base {
+impl Db {
     /// Writes or removes the row in one durable commit. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn set_kept(&self, kept: Option<&KeptHistory>) -> Result<(), Error> {
         self.commit(|txn, before| {

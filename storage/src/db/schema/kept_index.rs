@@ -2,8 +2,8 @@
 //!
 //! A row has *ended* at a revision if its newest version is a tombstone at or below that revision, or if the key's next
 //! row begins there or earlier. No read at that revision or a later one needs the row. Without kept history, a
-//! compaction deletes it. With kept history, the sweep moves it to `kept_index` (`write/move_rows.rs`). So a read of the
-//! present passes no more rows than in a store that keeps nothing.
+//! compaction deletes it. With kept history, the sweep moves it to `kept_index` (`write/move_rows.rs`). So a read of
+//! the present passes no more rows than in a store that keeps nothing.
 //!
 //! **The two tables are partitions of one index.** A row moves with its bytes unchanged, and `meta` has one sum and one
 //! count for both. The scrub, a defragmentation, a transfer and reads of kept history see the rows of both in one order
@@ -22,8 +22,8 @@
 //! The file has the feature `kept-index` while the table has rows. The row `moved` belongs to no feature: it stays true
 //! if an earlier release writes to a file without such rows.
 //!
-//! A move needs 32 MiB of free space, and up to a page for each row that is not next to others. If the volume lacks that,
-//! the rows stay in `index` until they expire or the file is defragmented.
+//! A move needs 32 MiB of free space, and up to a page for each row that is not next to others. If the volume lacks
+//! that, the rows stay in `index` until they expire or the file is defragmented.
 
 use redb::{ReadableTable, ReadableTableMetadata, Table};
 
@@ -32,7 +32,7 @@ use super::layout;
 use super::meta::Meta;
 use super::meta_rows::{read_row, remove_row, write_row};
 use super::tables::TableId;
-use super::transaction::{BaseTxn, Rows};
+use super::transaction::{DbTxn, Rows};
 use crate::db::file::errors::InTable;
 use crate::model::error::Error;
 use crate::model::types::Revision;
@@ -56,7 +56,7 @@ pub(crate) struct IndexTables<'t> {
 }
 
 impl<'t> IndexTables<'t> {
-    pub(crate) fn open(txn: &'t BaseTxn<'t>, meta: &Meta) -> Result<IndexTables<'t>, Error> {
+    pub(crate) fn open(txn: &'t DbTxn<'t>, meta: &Meta) -> Result<IndexTables<'t>, Error> {
         let present = Rows::open(txn, TableId::Index, &meta.sums)?;
         let kept = if meta.features.has(Feature::KeptIndex) { Some(Rows::open_kept_index(txn)?) } else { None };
         Ok(IndexTables { present, kept })

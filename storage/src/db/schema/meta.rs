@@ -1,5 +1,5 @@
-//! The state of base as a whole, which the table `meta` stores: the WAL position, the revisions, the sweep's cursor and
-//! the counts.
+//! The state of the database file as a whole, which the table `meta` stores: the WAL position, the revisions, the
+//! sweep's cursor and the counts.
 //!
 //! A commit writes these rows in the same transaction as the data that they describe. So after a crash, `applied` says
 //! exactly where the replay of the WAL must begin.
@@ -21,7 +21,7 @@ use crate::model::types::{Digest, Position, Revision, RevisionPair};
 /// The main rows of `meta`. Kept history, its tally, value files and the row count have rows and modules of their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Meta {
-    /// How far the WAL is contained in base, with the current and the compacted revision at that position.
+    /// How far the WAL is contained in the database file, with the current and the compacted revision at that position.
     pub(crate) applied: Applied,
     pub(crate) totals: Totals,
     /// Where the sweep resumes.

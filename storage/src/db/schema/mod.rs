@@ -1,10 +1,10 @@
-//! The tables of base, the bytes of their rows, and the write transaction that keeps them counted.
+//! The tables of the database file, the bytes of their rows, and the write transaction that keeps them counted.
 //!
 //! | table | key | contains |
 //! |---|---|---|
 //! | `index` | user key, then revision, newest first | a run of the key's versions, each a tombstone or a put with its version triple, lease and small value |
 //! | `kept_index` | the same | the rows of `index` that only kept history needs (`kept_index.rs`) |
-//! | `history` | revision | the key of each version, and its large value |
+//! | `changes` | revision | the key of each version, and its large value |
 //! | `leases`, `lease_keys` | lease; lease, then user key | the leases, and the keys attached to each |
 //! | `alarms` | member, then kind | the raised alarms |
 //! | `writers` | member | the member's last frame, so that no frame is applied twice |

@@ -1,4 +1,4 @@
-//! The running count of the space that base's rows take, and its row in `meta`.
+//! The running count of the space that database file's rows take, and its row in `meta`.
 //!
 //! Every commit adds the rows that it writes and subtracts those that it removes, so the count is exact at any size.
 //!
@@ -33,7 +33,7 @@ pub(crate) struct RowCount {
 impl RowCount {
     pub(crate) fn of_row(table: TableId, key: &[u8], row: &[u8]) -> RowCount {
         let page_bytes = match table {
-            TableId::History => cost::history_row_bytes((key.len() + row.len()) as u64),
+            TableId::Changes => cost::change_row_bytes((key.len() + row.len()) as u64),
             _ => cost::keyed_row_bytes(key.len() as u64, row.len() as u64),
         };
         let count = RowCount { page_bytes, ..RowCount::default() };

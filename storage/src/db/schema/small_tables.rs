@@ -6,10 +6,10 @@ use super::access_rows;
 use super::kept_history::KeptHistory;
 use super::layout;
 use super::tables::{Sums, TableId};
-use super::transaction::{BaseTxn, Rows};
+use super::transaction::{DbTxn, Rows};
 use crate::db::file::errors::InTable;
-use crate::db::{Base, BaseReader, SmallTables};
-use crate::memtable::PartData;
+use crate::db::{Db, DbReader, SmallTables};
+use crate::memtable::MemtableData;
 use crate::memtable::rows::{AlarmRow, LeaseRow, WriterRow};
 use crate::model::error::Error;
 use crate::model::fields::Fields;
@@ -32,22 +32,22 @@ const EXPIRING: u8 = 2;
 
 /// Writes the small tables of a memtable. `oldest_retained` is that of the kept history.
 pub(crate) fn write(
-    txn: &BaseTxn<'_>,
+    txn: &DbTxn<'_>,
     sums: &mut Sums,
-    part: &PartData,
+    memtable: &MemtableData,
     oldest_retained: Option<Revision>,
 ) -> Result<(), Error> {
-    write_leases(txn, sums, part)?;
-    write_lease_keys(txn, sums, part)?;
-    write_alarms(txn, sums, part)?;
-    write_writers(txn, sums, part)?;
-    part.access.iter().try_for_each(|access| access_rows::write(txn, sums, access))?;
-    write_marks(txn, sums, part, oldest_retained)
+    write_leases(txn, sums, memtable)?;
+    write_lease_keys(txn, sums, memtable)?;
+    write_alarms(txn, sums, memtable)?;
+    write_writers(txn, sums, memtable)?;
+    memtable.access.iter().try_for_each(|access| access_rows::write(txn, sums, access))?;
+    write_marks(txn, sums, memtable, oldest_retained)
 }
 
-fn write_leases(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<(), Error> {
+fn write_leases(txn: &DbTxn<'_>, sums: &mut Sums, memtable: &MemtableData) -> Result<(), Error> {
     let mut table = Rows::open(txn, TableId::Leases, sums)?;
-    for (id, lease) in &part.leases {
+    for (id, lease) in &memtable.leases {
         let key = id.0.to_be_bytes();
         match lease {
             Some(lease) => table.put(&key, &lease_row(&key, lease))?,
@@ -58,9 +58,9 @@ fn write_leases(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<(
     Ok(())
 }
 
-fn write_lease_keys(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<(), Error> {
+fn write_lease_keys(txn: &DbTxn<'_>, sums: &mut Sums, memtable: &MemtableData) -> Result<(), Error> {
     let mut table = Rows::open(txn, TableId::LeaseKeys, sums)?;
-    for ((id, user_key), attached) in &part.lease_keys {
+    for ((id, user_key), attached) in &memtable.lease_keys {
         let mut key = id.0.to_be_bytes().to_vec();
         key.extend_from_slice(user_key);
         put_or_remove(&mut table, &key, *attached)?;
@@ -69,9 +69,9 @@ fn write_lease_keys(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Resu
     Ok(())
 }
 
-fn write_alarms(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<(), Error> {
+fn write_alarms(txn: &DbTxn<'_>, sums: &mut Sums, memtable: &MemtableData) -> Result<(), Error> {
     let mut table = Rows::open(txn, TableId::Alarms, sums)?;
-    for ((member, alarm), raised) in &part.alarms {
+    for ((member, alarm), raised) in &memtable.alarms {
         let mut key = member.0.to_be_bytes().to_vec();
         key.push(match alarm {
             AlarmRow::Asked(AlarmKind::NoSpace) => NO_SPACE,
@@ -84,9 +84,9 @@ fn write_alarms(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<(
     Ok(())
 }
 
-fn write_writers(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<(), Error> {
+fn write_writers(txn: &DbTxn<'_>, sums: &mut Sums, memtable: &MemtableData) -> Result<(), Error> {
     let mut table = Rows::open(txn, TableId::Writers, sums)?;
-    for (member, writer) in &part.writers {
+    for (member, writer) in &memtable.writers {
         let key = member.0.to_be_bytes();
         let row = layout::seal(&key, |out| {
             [writer.generation, writer.writer.0, writer.number].iter().for_each(|n| out.extend(n.to_be_bytes()));
@@ -98,34 +98,34 @@ fn write_writers(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<
 }
 
 /// The most outdated marks that the flush of this memtable removes.
-pub(crate) fn marks_removed_max(part: &PartData) -> usize {
-    part.marks.len() + MARKS_LEFT_MAX
+pub(crate) fn marks_removed_max(memtable: &MemtableData) -> usize {
+    memtable.marks.len() + MARKS_LEFT_MAX
 }
 
 /// Adds the marks of a memtable, and removes outdated ones.
 fn write_marks(
-    txn: &BaseTxn<'_>,
+    txn: &DbTxn<'_>,
     sums: &mut Sums,
-    part: &PartData,
+    memtable: &MemtableData,
     oldest_retained: Option<Revision>,
 ) -> Result<(), Error> {
     let mut table = Rows::open(txn, TableId::Marks, sums)?;
-    if let Some(first_ms) = part.marks.keys().next() {
+    if let Some(first_ms) = memtable.marks.keys().next() {
         remove_marks_from(&mut table, *first_ms)?;
     }
-    for (time_ms, revision) in &part.marks {
+    for (time_ms, revision) in &memtable.marks {
         let key = time_ms.to_be_bytes();
         table.put(&key, &layout::seal(&key, |out| out.extend(revision.0.to_be_bytes())))?;
     }
-    remove_outdated_marks(&mut table, oldest_retained, part.applied.compacted, marks_removed_max(part))?;
+    remove_outdated_marks(&mut table, oldest_retained, memtable.applied.compacted, marks_removed_max(memtable))?;
     table.close(sums);
     Ok(())
 }
 
 /// Removes up to `max` marks below the oldest retained revision, or without kept history below the compacted one.
 ///
-/// The newest mark stays. `apply` writes at most one mark per second, measured from the newest; removing that mark would
-/// change its behaviour after a restart.
+/// The newest mark stays. `apply` writes at most one mark per second, measured from the newest; removing that mark
+/// would change its behaviour after a restart.
 fn remove_outdated_marks(
     table: &mut Rows<'_>,
     oldest_retained: Option<Revision>,
@@ -193,7 +193,7 @@ fn lease_row(key: &[u8], lease: &LeaseRow) -> Vec<u8> {
     })
 }
 
-impl BaseReader {
+impl DbReader {
     /// The small tables at this commit. Errors: `Io`, `Corrupt`.
     pub(crate) fn small_tables(&self) -> Result<SmallTables, Error> {
         let mut small = SmallTables { applied: self.applied(), ..SmallTables::default() };
@@ -235,7 +235,7 @@ impl BaseReader {
     }
 }
 
-impl Base {
+impl Db {
     /// Removes the outdated marks of up to so many pages, in one durable commit. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn remove_outdated_marks(&self, pages: usize) -> Result<(), Error> {
         self.commit(|txn, before| {
@@ -249,7 +249,7 @@ impl Base {
     }
 }
 
-impl BaseReader {
+impl DbReader {
     /// The marks below this revision are outdated.
     pub(crate) fn marks_needed_from(&self) -> Revision {
         self.kept().map_or(self.applied().compacted, |kept| kept.oldest_retained)

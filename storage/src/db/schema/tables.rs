@@ -1,5 +1,5 @@
-//! The names of base's tables, and the sum that `meta` stores for each: its number of rows, and the total of their
-//! checksums.
+//! The names of the database file's tables, and the sum that `meta` stores for each: its number of rows, and the total
+//! of their checksums.
 //!
 //! A row's own checksum cannot show that the row is missing or stale, but the table's sum does. `mod.rs` says what each
 //! table contains.
@@ -24,7 +24,7 @@ pub(crate) enum TableId {
     /// The versions of all keys, sorted by key. Some of its rows may lie in `KEPT_INDEX`.
     Index = 0,
     /// The same versions, sorted by revision.
-    History = 1,
+    Changes = 1,
     Leases = 2,
     LeaseKeys = 3,
     Alarms = 4,
@@ -37,7 +37,7 @@ pub(crate) enum TableId {
 impl TableId {
     pub(crate) const ALL: [TableId; 8] = [
         TableId::Index,
-        TableId::History,
+        TableId::Changes,
         TableId::Leases,
         TableId::LeaseKeys,
         TableId::Alarms,
@@ -49,7 +49,7 @@ impl TableId {
     pub(crate) fn name(self) -> &'static str {
         match self {
             TableId::Index => "index",
-            TableId::History => "history",
+            TableId::Changes => "history",
             TableId::Leases => "leases",
             TableId::LeaseKeys => "lease_keys",
             TableId::Alarms => "alarms",
@@ -61,7 +61,7 @@ impl TableId {
 
     /// True if the row with this key is no version of its own, but continues the value of the previous row.
     pub(crate) fn is_chunk(self, key: &[u8]) -> bool {
-        self == TableId::History && layout::is_chunk(key)
+        self == TableId::Changes && layout::is_chunk(key)
     }
 
     pub(crate) fn definition(self) -> Definition {
@@ -70,7 +70,7 @@ impl TableId {
 }
 
 /// A table's number of rows, and the wrapping sum of their checksums. Neither depends on the order of writing. In
-/// `history`, the rows of one version count as one.
+/// `changes`, the rows of one version count as one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sum {
     pub(crate) rows: u64,

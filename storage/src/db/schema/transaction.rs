@@ -1,4 +1,4 @@
-//! A write transaction on base: it keeps the count and sum of each table exact, and its commit is durable.
+//! A write transaction on the database file: it keeps the count and sum of each table exact, and its commit is durable.
 
 use std::cell::RefCell;
 use std::ops::Bound;
@@ -24,18 +24,18 @@ pub(crate) struct Rows<'t> {
     id: TableId,
     pub(crate) table: Table<'t, &'static [u8], &'static [u8]>,
     sum: Sum,
-    txn: &'t BaseTxn<'t>,
+    txn: &'t DbTxn<'t>,
 }
 
 impl<'t> Rows<'t> {
     /// Opens a table, creating it if it is missing, and goes on counting from `sums`.
-    pub(crate) fn open(txn: &'t BaseTxn<'t>, id: TableId, sums: &Sums) -> Result<Rows<'t>, Error> {
+    pub(crate) fn open(txn: &'t DbTxn<'t>, id: TableId, sums: &Sums) -> Result<Rows<'t>, Error> {
         let table = txn.redb.open_table(id.definition()).in_table(id.name())?;
         Ok(Rows { id, table, sum: sums.of(id), txn })
     }
 
     /// Opens `kept_index`, creating it if it is missing. It counts only its changes, for `close_kept_index`.
-    pub(crate) fn open_kept_index(txn: &'t BaseTxn<'t>) -> Result<Rows<'t>, Error> {
+    pub(crate) fn open_kept_index(txn: &'t DbTxn<'t>) -> Result<Rows<'t>, Error> {
         let table = txn.redb.open_table(KEPT_INDEX).in_table("index")?;
         Ok(Rows { id: TableId::Index, table, sum: Sum::default(), txn })
     }
@@ -59,7 +59,7 @@ impl<'t> Rows<'t> {
     }
 
     /// The same for rows that belong between two adjacent stored rows.
-    pub(crate) fn fill_gap(&mut self, rows: &[Row]) -> Result<(), Error> {
+    pub(crate) fn insert_between(&mut self, rows: &[Row]) -> Result<(), Error> {
         rows.first().map_or(Ok(()), |(first, _)| self.insert_run(Bound::Included(first), rows))
     }
 
@@ -100,9 +100,9 @@ impl<'t> Rows<'t> {
         if self.remove(key)? { Ok(()) } else { Err(layout::missing(self.id.name(), key)) }
     }
 
-    /// Removes a version from `history`, however many rows it has. Errors: `Corrupt` if one is missing.
+    /// Removes a version from `changes`, however many rows it has. Errors: `Corrupt` if one is missing.
     pub(crate) fn remove_version(&mut self, at: RevisionPair) -> Result<(), Error> {
-        let row_key = layout::history_key(at);
+        let row_key = layout::change_key(at);
         let last = layout::chunk_key(at, u32::MAX);
         let Rows { id, table, sum, txn } = self;
         let mut chain = ChunkCheck::default();
@@ -136,7 +136,7 @@ pub(crate) trait RowObserver {
 }
 
 /// A write transaction that reports its changes to the list of value files, the counts of bytes and the scrub.
-pub(crate) struct BaseTxn<'a> {
+pub(crate) struct DbTxn<'a> {
     pub(crate) redb: &'a WriteTransaction,
     pub(crate) scrub: Option<&'a dyn RowObserver>,
     pub(crate) used_files: RefCell<UsedValueFiles>,
@@ -144,7 +144,7 @@ pub(crate) struct BaseTxn<'a> {
     pub(crate) count: RefCell<RowCount>,
 }
 
-impl<'a> BaseTxn<'a> {
+impl<'a> DbTxn<'a> {
     /// Stores what this transaction has counted in `meta`: the bytes of encoded values, the use of value files, and the
     /// space of all rows. Call it last before the commit.
     pub(crate) fn write_counts(&mut self, before: &Meta, after: &mut Meta, files: &ValueFiles) -> Result<(), Error> {
@@ -157,9 +157,9 @@ impl<'a> BaseTxn<'a> {
     }
 
     /// A transaction on a file that no scrub walks over.
-    pub(crate) fn unseen(redb: &'a WriteTransaction) -> BaseTxn<'a> {
+    pub(crate) fn unseen(redb: &'a WriteTransaction) -> DbTxn<'a> {
         let encoded = EncodedBytes::NONE.into();
-        BaseTxn { redb, scrub: None, used_files: RefCell::default(), encoded, count: RefCell::default() }
+        DbTxn { redb, scrub: None, used_files: RefCell::default(), encoded, count: RefCell::default() }
     }
 
     /// A row was written, replaced or removed.
@@ -168,7 +168,7 @@ impl<'a> BaseTxn<'a> {
         new.into_iter().for_each(|row| count.add(RowCount::of_row(table, key, row)));
         old.into_iter().for_each(|row| count.subtract(RowCount::of_row(table, key, row)));
 
-        if table == TableId::History {
+        if table == TableId::Changes {
             self.used_files.borrow_mut().changed(key, old, new);
             self.encoded.borrow_mut().changed(key, old, new);
         }

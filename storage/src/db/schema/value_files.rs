@@ -1,4 +1,4 @@
-//! The list of value files: the WAL segments that rows of `history` point into. It is the row `homes` of `meta`.
+//! The list of value files: the WAL segments that rows of `changes` point into. It is the row `homes` of `meta`.
 //!
 //! ```text
 //! per segment   first position u64 · file length u64 · bytes of values u64 · oldest revision i64 · newest revision i64
@@ -19,8 +19,8 @@ use super::tables::{META, TableId};
 use crate::db::file::errors::InTable;
 use crate::db::file::pacer::Pacer;
 use crate::db::schema::layout::Row;
-use crate::db::{Base, BaseReader};
-use crate::memtable::PartData;
+use crate::db::{Db, DbReader};
+use crate::memtable::MemtableData;
 use crate::memtable::rows::ValueLocation;
 use crate::model::change::{Change, ChangeKind};
 use crate::model::error::Error;
@@ -37,7 +37,7 @@ const FILL_SHARE: u64 = 4;
 /// lie, or of this length if that is more.
 const STRETCH_BYTES_MIN: u64 = LONG * SEGMENT_BYTES;
 
-/// The use that base makes of one value file.
+/// The use that database file makes of one value file.
 #[derive(Clone, Debug)]
 pub(crate) struct UsedValueFile {
     len: u64,
@@ -78,18 +78,18 @@ impl UsedValueFiles {
     }
 
     /// The bytes beside the values in segments that still belong to the WAL. No defragmentation frees them.
-    pub(crate) fn bytes_of_log(&self) -> u64 {
+    pub(crate) fn bytes_of_wal(&self) -> u64 {
         self.0.values().filter(|file| !file.pin.is_retired()).map(|file| file.len.saturating_sub(file.bytes)).sum()
     }
 
     /// Adds the segments that are worth keeping for the memtable's values.
-    pub(crate) fn admit(&mut self, part: &PartData, files: &ValueFiles) {
-        for locations in part.value_locations.chunk_by(|(_, one), (_, next)| one.segment == next.segment) {
+    pub(crate) fn admit(&mut self, memtable: &MemtableData, files: &ValueFiles) {
+        for locations in memtable.value_locations.chunk_by(|(_, one), (_, next)| one.segment == next.segment) {
             let Some(((_, first), (_, last))) = locations.first().zip(locations.last()) else { continue };
             let segment = first.segment;
-            let Some(&len) = part.segment_lens.get(&segment) else { continue };
+            let Some(&len) = memtable.segment_lens.get(&segment) else { continue };
 
-            let changes = locations.iter().filter_map(|(number, _)| part.changes.get(*number));
+            let changes = locations.iter().filter_map(|(number, _)| memtable.changes.get(*number));
             let bytes: u64 = changes.map(|change| (change.data_bytes() - change.key.len()) as u64).sum();
             let stretch = last.offset.saturating_sub(first.offset).max(STRETCH_BYTES_MIN).min(len);
             if bytes >= stretch / FILL_SHARE && self.0.len() < FILES_MAX {
@@ -106,14 +106,14 @@ impl UsedValueFiles {
         }
     }
 
-    /// Counts the pointer of a row of `history` that was written or removed.
+    /// Counts the pointer of a row of `changes` that was written or removed.
     pub(crate) fn changed(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
         if let Some(value) = old.and_then(|row| layout::pointer(key, row)) {
             self.release(value);
         }
         if let Some(value) = new.and_then(|row| layout::pointer(key, row))
             && let Some(file) = self.0.get_mut(&value.location.segment)
-            && let Ok(at) = layout::read_history_key(key)
+            && let Ok(at) = layout::read_change_key(key)
         {
             file.bytes += u64::from(value.len);
             file.oldest = file.oldest.min(at.main);
@@ -125,7 +125,7 @@ impl UsedValueFiles {
     pub(crate) fn pointer_row(&self, change: &Change, start: ValueLocation) -> Option<Row> {
         let ChangeKind::Put { value, .. } = &change.kind else { return None };
         let len = u32::try_from(value.len()).ok().filter(|_| self.0.contains_key(&start.segment))?;
-        let row_key = layout::history_key(change.at);
+        let row_key = layout::change_key(change.at);
         let value = ValuePointer { location: start, len, checksum: crc32fast::hash(value) };
         Some((row_key.to_vec(), layout::pointer_row(&row_key, &change.key, value)))
     }
@@ -180,8 +180,9 @@ impl UsedValueFiles {
     }
 }
 
-impl Base {
-    /// Pins its value files in `files` from now on: a member opens its log before its base. Errors: `Io`, `Corrupt`.
+impl Db {
+    /// Pins its value files in `files` from now on: a member opens its log before its database file. Errors: `Io`,
+    /// `Corrupt`.
     pub(crate) fn share_value_files(&mut self, files: &Arc<ValueFiles>) -> Result<(), Error> {
         self.files = Arc::clone(files);
         let reader = self.reader()?;
@@ -191,11 +192,11 @@ impl Base {
 
     /// Has the values that a flush left in the WAL cached, as a copy would be. Without that an apiserver's first list
     /// takes twice as long, and each previous value of a watch waits for the disk.
-    pub(crate) fn prefetch_values(&self, part: &PartData) {
-        for of_segment in part.value_locations.chunk_by(|(_, one), (_, next)| one.segment == next.segment) {
+    pub(crate) fn prefetch_values(&self, memtable: &MemtableData) {
+        for of_segment in memtable.value_locations.chunk_by(|(_, one), (_, next)| one.segment == next.segment) {
             let Some(((_, first), (number, last))) = of_segment.first().zip(of_segment.last()) else { continue };
             if self.used_files().0.contains_key(&first.segment) {
-                let last_len = part.changes.get(*number).map_or(0, |change| change.data_bytes());
+                let last_len = memtable.changes.get(*number).map_or(0, |change| change.data_bytes());
                 let len = usize::try_from(last.offset - first.offset).unwrap_or(0) + last_len;
                 self.files.prefetch(*first, len, Pacer::read_back_bytes);
             }
@@ -203,7 +204,7 @@ impl Base {
     }
 }
 
-impl BaseReader {
+impl DbReader {
     pub(crate) fn used_files(&self) -> &UsedValueFiles {
         &self.used_files
     }
@@ -215,7 +216,7 @@ impl BaseReader {
         let mut last = None;
 
         // A corrupt row stops no start. A read of it, or the scrub, reports it.
-        drop(self.rows_behind(TableId::History, &behind, |key, row| {
+        drop(self.rows_behind(TableId::Changes, &behind, |key, row| {
             let value = layout::pointer(key, row).filter(|value| value.location.segment == segment);
             last = last.max(value.map(|value| value.location.offset));
             Ok(layout::read_revision_key(key)?.0.main <= file.newest)
@@ -226,9 +227,9 @@ impl BaseReader {
     /// Checks that no file would be removed before its last pointer. Errors: `Corrupt`, `Io`.
     pub(crate) fn verify_value_files(&self) -> Result<(), Error> {
         let mut left = self.used_files.clone();
-        self.each_row(TableId::History, |key, row| {
+        self.each_row(TableId::Changes, |key, row| {
             let Some(value) = layout::pointer(key, row) else { return Ok(()) };
-            let at = layout::read_history_key(key)?.main;
+            let at = layout::read_change_key(key)?.main;
             let file = left.0.get(&value.location.segment);
             if !file.is_some_and(|file| (file.oldest..=file.newest).contains(&at) && file.bytes >= value.len.into()) {
                 return Err(Error::corrupt("meta", format!("the value of revision {at} lies in no listed value file")));

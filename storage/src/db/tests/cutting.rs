@@ -7,32 +7,32 @@ use super::*;
 use crate::db::file::errors::InTable;
 use crate::db::schema::chunk_check::ChunkCheck;
 use crate::db::schema::layout::Row;
-use crate::db::write::history_rows::{CUT_MIN_BYTES, PAGE_BYTES, Page, push_rows};
+use crate::db::write::change_rows::{CUT_MIN_BYTES, PAGE_BYTES, Page, push_rows};
 use crate::fs::SimFs;
 
 pub(super) fn value(len: usize, seed: usize) -> Vec<u8> {
     (0..len).map(|n| (n * 7 + n / 251 + seed) as u8).collect()
 }
 
-fn history(base: &Base) -> Vec<Row> {
-    let rows = everything(&base.reader().unwrap()).1.into_iter();
-    rows.filter(|(table, ..)| *table == TableId::History).map(|(_, key, row)| (key, row)).collect()
+fn history(db: &Db) -> Vec<Row> {
+    let rows = everything(&db.reader().unwrap()).1.into_iter();
+    rows.filter(|(table, ..)| *table == TableId::Changes).map(|(_, key, row)| (key, row)).collect()
 }
 
 #[test]
 fn the_fill_of_the_last_page_is_what_redb_has_there() {
     let mut rng = Rng::new(5);
     for _ in 0..20 {
-        let base = new_base(&MemoryDisk::new());
+        let db = new_db(&MemoryDisk::new());
         for step in 0..30_u64 {
             let sizes: Vec<usize> = (0..=rng.below(9)).map(|_| rng.below(6000)).collect();
             let first = step as i64 * 100 + 2;
             let changes = sizes.iter().zip(first..).map(|(len, main)| put("k", main, value(*len, 0)));
-            base.flush(&part(step + 1, -1, changes.collect()), Garbage::Drop).unwrap();
+            db.flush(&memtable(step + 1, -1, changes.collect()), Garbage::Drop).unwrap();
             // A page that has capacity for so much, and not for a byte more, is that full.
             let fits = |extra: usize, page: Page| {
                 let fork = |txn: &redb::WriteTransaction| {
-                    let mut table = txn.open_table(TableId::History.definition()).unwrap();
+                    let mut table = txn.open_table(TableId::Changes.definition()).unwrap();
                     assert_eq!(Page::last_of(&table).unwrap(), page);
                     let before = table.stats().unwrap().leaf_pages();
                     let mut end = table.upper_bound_mut(std::ops::Bound::<&[u8]>::Unbounded).unwrap();
@@ -40,13 +40,13 @@ fn the_fill_of_the_last_page_is_what_redb_has_there() {
                     end.close().unwrap();
                     table.stats().unwrap().leaf_pages() - before
                 };
-                let txn = base.database.begin_write().unwrap();
+                let txn = db.database.begin_write().unwrap();
                 let more = fork(&txn);
                 txn.abort().unwrap();
                 more
             };
-            let txn = base.database.begin_write().unwrap();
-            let page = Page::last_of(&txn.open_table(TableId::History.definition()).unwrap()).unwrap();
+            let txn = db.database.begin_write().unwrap();
+            let page = Page::last_of(&txn.open_table(TableId::Changes.definition()).unwrap()).unwrap();
             txn.abort().unwrap();
             if page.capacity(16) > 0 {
                 assert_eq!(fits(0, page), 0, "{page:?}");
@@ -90,7 +90,7 @@ fn joined(rows: &[Row]) -> Result<Vec<u8>, Error> {
         assert!(chain.pass(key, row)?);
         let chunk = match layout::is_chunk(key) {
             true => layout::read_chunk(key, row)?,
-            false => layout::read_history_row(key, row)?.value.chunk(),
+            false => layout::read_change_row(key, row)?.value.chunk(),
         };
         value.extend_from_slice(chunk);
     }
@@ -128,37 +128,37 @@ fn a_row_that_just_fits_is_not_cut_and_one_byte_more_is() {
     assert!(rows[1..].iter().all(fits_or_fills));
 }
 
-/// A base with values of several sizes, some of them of older formats: never cut, however large.
-fn mixed(fs: &Arc<dyn FileSystem>, old: impl Fn(i64) -> bool) -> Base {
-    let base = Base::create(fs, &path(), CACHE_BYTES).unwrap();
+/// A database file with values of several sizes, some of them of older formats: never cut, however large.
+fn mixed(fs: &Arc<dyn FileSystem>, old: impl Fn(i64) -> bool) -> Db {
+    let db = Db::create(fs, &path(), CACHE_BYTES).unwrap();
     let some = |n: usize| value([40, 900, 5000, 28_000][n % 4], n);
     let changes: Vec<Change> =
         (2..60).map(|n| put(&format!("key {:02}", n % 40), n, some(n.unsigned_abs() as usize))).collect();
-    base.flush(&part(1, -1, changes.clone()), Garbage::Drop).unwrap();
-    base.commit(|txn, before| {
+    db.flush(&memtable(1, -1, changes.clone()), Garbage::Drop).unwrap();
+    db.commit(|txn, before| {
         let mut meta = *before;
-        let mut table = transaction::Rows::open(txn, TableId::History, &meta.sums)?;
+        let mut table = transaction::Rows::open(txn, TableId::Changes, &meta.sums)?;
         for change in changes.iter().filter(|change| old(change.at.main.0)) {
             table.remove_version(change.at)?;
-            let place = layout::history_key(change.at);
-            table.put(&place, &layout::history_row(&place, change))?;
+            let place = layout::change_key(change.at);
+            table.put(&place, &layout::change_row(&place, change))?;
         }
         table.close(&mut meta.sums);
         meta.write(txn.redb)?;
         Ok((meta, ()))
     })
     .unwrap();
-    base
+    db
 }
 
-fn changes_of(base: &Base) -> Vec<Arc<Change>> {
-    base.reader().unwrap().changes(Revision(0), Revision(i64::MAX), usize::MAX).unwrap()
+fn changes_of(db: &Db) -> Vec<Arc<Change>> {
+    db.reader().unwrap().changes(Revision(0), Revision(i64::MAX), usize::MAX).unwrap()
 }
 
-fn scrub(base: &Base) -> Result<u64, Error> {
+fn scrub(db: &Db) -> Result<u64, Error> {
     let mut damage = 0;
     loop {
-        let did = base.scrub_step(3000)?;
+        let did = db.scrub_step(3000)?;
         damage += did.damage.len() as u64;
         if did.done {
             return Ok(damage);
@@ -167,7 +167,7 @@ fn scrub(base: &Base) -> Result<u64, Error> {
 }
 
 /// All changes, oldest first.
-fn read_backwards(reader: &BaseReader, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
+fn read_backwards(reader: &DbReader, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
     let (mut backward, mut changes) = (BackwardReader::new(RevisionPair::MAX), Vec::new());
     while backward.step(reader, max_bytes, |_| Ok(true), |change| changes.insert(0, Arc::new(change.clone())))? {}
     Ok(changes)
@@ -179,10 +179,10 @@ fn rows_of_older_formats_are_read_swept_scrubbed_and_defragmented_among_new_ones
     for old in [|_| true, |n| n % 3 == 0] {
         let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
         fs.create_dir(&PathBuf::from("/data")).unwrap();
-        let base = Arc::new(mixed(&fs, old));
-        let cut = history(&base).iter().filter(|(key, _)| layout::is_chunk(key)).count();
-        assert_eq!(changes_of(&base), expected);
-        let reader = base.reader().unwrap();
+        let db = Arc::new(mixed(&fs, old));
+        let cut = history(&db).iter().filter(|(key, _)| layout::is_chunk(key)).count();
+        assert_eq!(changes_of(&db), expected);
+        let reader = db.reader().unwrap();
         reader.verify().unwrap();
         assert_eq!(reader.changes_stored(), 58);
         for max_bytes in [1, 30_000, usize::MAX] {
@@ -192,24 +192,24 @@ fn rows_of_older_formats_are_read_swept_scrubbed_and_defragmented_among_new_ones
         let values = expected.iter().rev().map(|change| change.key_value().unwrap().value);
         assert!(reader.values(&places).unwrap().into_iter().eq(values));
         drop(reader);
-        assert_eq!(scrub(&base).unwrap(), 0);
-        let mut rewrite = Defragmentation::begin(&base).unwrap();
+        assert_eq!(scrub(&db).unwrap(), 0);
+        let mut rewrite = Defragmentation::begin(&db).unwrap();
         while rewrite.step().unwrap() != DefragmentationStep::CaughtUp {}
         let copy = rewrite.finish().unwrap();
         copy.reader().unwrap().verify().unwrap();
-        assert_eq!(everything(&copy.reader().unwrap()), everything(&base.reader().unwrap()));
+        assert_eq!(everything(&copy.reader().unwrap()), everything(&db.reader().unwrap()));
         // Versions with one row and with several are swept, and leave nothing behind.
-        let part = PartData {
-            applied: Applied { position: Position(2), compacted: Revision(59), ..base.meta().applied },
-            ..PartData::default()
+        let memtable = MemtableData {
+            applied: Applied { position: Position(2), compacted: Revision(59), ..db.meta().applied },
+            ..MemtableData::default()
         };
-        base.flush(&part, Garbage::Drop).unwrap();
-        while !base.sweep(Revision(59), 7).unwrap().done {}
-        base.reader().unwrap().verify().unwrap();
-        assert_eq!(scrub(&base).unwrap(), 0);
-        let left = changes_of(&base);
+        db.flush(&memtable, Garbage::Drop).unwrap();
+        while !db.sweep(Revision(59), 7).unwrap().done {}
+        db.reader().unwrap().verify().unwrap();
+        assert_eq!(scrub(&db).unwrap(), 0);
+        let left = changes_of(&db);
         assert_eq!(left, expected[18..]);
-        assert_eq!(base.reader().unwrap().changes_stored(), 40);
+        assert_eq!(db.reader().unwrap().changes_stored(), 40);
         println!("{cut} pieces");
     }
 }
@@ -217,15 +217,15 @@ fn rows_of_older_formats_are_read_swept_scrubbed_and_defragmented_among_new_ones
 type Table<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
 type Alter<'a> = Box<dyn FnOnce(&mut Table<'_>) + 'a>;
 
-/// Does something to a row of `history`, behind the back of what counts them.
-fn with(disk: &MemoryDisk, alter: impl FnOnce(&mut Table<'_>)) -> Base {
-    let base = reopen(disk);
-    transaction::durably(&base.database, |txn| {
-        alter(&mut txn.open_table(TableId::History.definition()).in_table("history")?);
+/// Does something to a row of `changes`, behind the back of what counts them.
+fn with(disk: &MemoryDisk, alter: impl FnOnce(&mut Table<'_>)) -> Db {
+    let db = reopen(disk);
+    transaction::durably(&db.database, |txn| {
+        alter(&mut txn.open_table(TableId::Changes.definition()).in_table("history")?);
         Ok(())
     })
     .unwrap();
-    base
+    db
 }
 
 /// What is salvaged is right, and the version concerned is not in it unless it is whole.
@@ -238,9 +238,9 @@ fn salvage_of(disk: &MemoryDisk, fault: &str, at: RevisionPair, expected: &[Arc<
         sort_bytes: 1 << 20,
         now_ms: 0,
     };
-    let mut salvaged = salvage(&CorruptBase::new(&on(disk), path(), CACHE_BYTES), &target).unwrap();
-    salvaged.lost.extend(salvaged.base.take_out(&salvaged.hollow).unwrap());
-    let reader = salvaged.base.reader().unwrap();
+    let mut salvaged = salvage(&CorruptDb::new(&on(disk), path(), CACHE_BYTES), &target).unwrap();
+    salvaged.lost.extend(salvaged.db.take_out(&salvaged.hollow).unwrap());
+    let reader = salvaged.db.reader().unwrap();
     reader.verify().unwrap();
     let found = reader.changes(Revision(0), Revision(i64::MAX), usize::MAX).unwrap();
     assert!(found.iter().all(|change| expected.contains(change)), "{fault}");
@@ -250,7 +250,7 @@ fn salvage_of(disk: &MemoryDisk, fault: &str, at: RevisionPair, expected: &[Arc<
     } else {
         assert!(!there && salvaged.lost.iter().any(|lost| lost.revisions == Some((at.main, at.main))), "{fault}");
     }
-    salvaged.base.halt();
+    salvaged.db.halt();
 }
 
 /// `.ci/run quick` does without them.
@@ -260,9 +260,9 @@ mod slow {
     #[test]
     fn no_chunk_can_vanish_change_move_or_be_left_over_unnoticed() {
         let sound = MemoryDisk::new();
-        let base = mixed(&on(&sound), |n| n % 5 == 0);
-        let (expected, rows) = (changes_of(&base), history(&base));
-        drop(base);
+        let db = mixed(&on(&sound), |n| n % 5 == 0);
+        let (expected, rows) = (changes_of(&db), history(&db));
+        drop(db);
         let chunks: Vec<&Row> = rows.iter().filter(|(key, _)| layout::is_chunk(key)).collect();
         assert!(chunks.len() > 50);
         let (mut noticed, mut harmless) = (0, 0);
@@ -297,7 +297,7 @@ mod slow {
                 ),
                 (
                     "without its first row",
-                    Box::new(|table| drop(table.remove(layout::history_key(at).as_slice()).unwrap())),
+                    Box::new(|table| drop(table.remove(layout::change_key(at).as_slice()).unwrap())),
                 ),
                 (
                     "left over",
@@ -306,10 +306,10 @@ mod slow {
             ];
             for (fault, alter) in faults {
                 let disk = sound.copy();
-                let base = with(&disk, alter);
-                let reader = base.reader().unwrap();
+                let db = with(&disk, alter);
+                let reader = db.reader().unwrap();
                 assert!(reader.verify().is_err(), "{fault}: verify");
-                let scrubbed = scrub(&base);
+                let scrubbed = scrub(&db);
                 assert!(scrubbed.as_ref().map_or(true, |damage| *damage > 0), "{fault}: scrub says {scrubbed:?}");
                 let read = reader.value(at);
                 let all = reader.changes(Revision(0), Revision(i64::MAX), usize::MAX);
@@ -326,14 +326,14 @@ mod slow {
                 harmless += u64::from(scrubbed.is_ok());
                 drop(reader);
                 // Whatever is left of the others is right.
-                let reader = base.reader().unwrap();
+                let reader = db.reader().unwrap();
                 for change in expected
                     .iter()
                     .filter(|change| change.at != at && change.at != layout::read_revision_key(other).unwrap().0)
                 {
                     assert_eq!(reader.value(change.at).unwrap(), change.key_value().unwrap().value, "{fault}");
                 }
-                drop((reader, base));
+                drop((reader, db));
                 salvage_of(&disk, fault, at, &expected);
             }
         }

@@ -1,4 +1,4 @@
-//! A defragmented base has the same rows at the same position, whatever is flushed while it is written.
+//! A defragmented the database file has the same rows at the same position, whatever is flushed while it is written.
 
 use super::build::everything;
 use super::model::Model;
@@ -8,9 +8,9 @@ use crate::fs::SimFs;
 /// Small, and so are the steps.
 const SMALL_CACHE_BYTES: usize = 32 << 10;
 
-fn new_base_on(fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Base {
+fn new_db_on(fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Db {
     fs.create_dir(&PathBuf::from("/data")).unwrap();
-    Base::create(fs, &path(), cache_bytes).unwrap()
+    Db::create(fs, &path(), cache_bytes).unwrap()
 }
 
 /// Steps until it has caught up; answers the rows visited.
@@ -23,28 +23,28 @@ fn catch_up(rewrite: &mut Defragmentation) -> u64 {
 }
 
 #[test]
-fn a_large_base_is_copied_in_steps_and_takes_less() {
+fn a_large_db_is_copied_in_steps_and_takes_less() {
     let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
-    let base = Arc::new(new_base_on(&fs, CACHE_BYTES));
+    let db = Arc::new(new_db_on(&fs, CACHE_BYTES));
     let value = |main: i64| vec![main.to_be_bytes()[7]; 3000];
     for step in 0..12 {
         let first = 2 + 1000 * step;
         // The second half overwrites the first.
         let key = |main: i64| format!("key {:05}", (main * 7) % 6000);
         let changes = (first..first + 1000).map(|main| put(&key(main), main, value(main))).collect();
-        base.flush(&part(step.cast_unsigned() + 1, -1, changes), Garbage::Drop).unwrap();
+        db.flush(&memtable(step.cast_unsigned() + 1, -1, changes), Garbage::Drop).unwrap();
     }
-    base.flush(
-        &PartData {
-            applied: Applied { revision: Revision(12_001), ..part(13, 12_001, Vec::new()).applied },
-            ..PartData::default()
+    db.flush(
+        &MemtableData {
+            applied: Applied { revision: Revision(12_001), ..memtable(13, 12_001, Vec::new()).applied },
+            ..MemtableData::default()
         },
         Garbage::Drop,
     )
     .unwrap();
-    while !base.sweep(Revision(12_001), 1000).unwrap().done {}
-    let (before, expected, room) = (base.size_bytes(), base.bytes_if_defragmented(), base.space_to_defragment());
-    let mut rewrite = Defragmentation::begin(&base).unwrap();
+    while !db.sweep(Revision(12_001), 1000).unwrap().done {}
+    let (before, expected, room) = (db.size_bytes(), db.bytes_if_defragmented(), db.space_to_defragment());
+    let mut rewrite = Defragmentation::begin(&db).unwrap();
     let visited = catch_up(&mut rewrite);
     let copy = rewrite.finish().unwrap();
     let after = copy.size_bytes();
@@ -61,11 +61,11 @@ fn no_failed_sync_of_the_copy_goes_unnoticed() {
     for nth in 1.. {
         let disk = SimFs::new();
         let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
-        let base = Arc::new(new_base_on(&fs, CACHE_BYTES));
-        base.flush(&part(1, -1, vec![put("key", 2, vec![1])]), Garbage::Drop).unwrap();
+        let db = Arc::new(new_db_on(&fs, CACHE_BYTES));
+        db.flush(&memtable(1, -1, vec![put("key", 2, vec![1])]), Garbage::Drop).unwrap();
 
         disk.inject(Fault::new(FaultKind::Io, nth).on(Op::Sync));
-        let copy = Defragmentation::begin(&base).and_then(|mut rewrite| {
+        let copy = Defragmentation::begin(&db).and_then(|mut rewrite| {
             while rewrite.step()? != DefragmentationStep::CaughtUp {}
             rewrite.finish()
         });
@@ -86,24 +86,24 @@ mod slow {
         let (mut defragmentations, mut flushes_meanwhile, mut visited, mut answers) = (0, 0, 0, 0);
         for seed in 0..40 {
             let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
-            let mut base = Arc::new(new_base_on(&fs, SMALL_CACHE_BYTES));
-            base.set_compression(seed % 4 < 2).unwrap();
+            let mut db = Arc::new(new_db_on(&fs, SMALL_CACHE_BYTES));
+            db.set_compression(seed % 4 < 2).unwrap();
             let mut model = Model::new(1000 + seed);
             for _ in 0..6 {
                 for _ in 0..3 {
-                    let part = model.part();
-                    base.flush(&part, Garbage::Drop).unwrap();
+                    let memtable = model.memtable();
+                    db.flush(&memtable, Garbage::Drop).unwrap();
                 }
                 if model.rng.below(2) == 0 {
-                    model.sweep(&base);
+                    model.sweep(&db);
                 }
-                let mut rewrite = Defragmentation::begin(&base).unwrap();
+                let mut rewrite = Defragmentation::begin(&db).unwrap();
                 let mut flushes = model.rng.below(6);
                 loop {
                     let step = rewrite.step().unwrap();
                     if flushes > 0 && model.rng.below(2) == 0 {
-                        let part = model.part_kept();
-                        base.flush(&part, Garbage::Leave).unwrap();
+                        let memtable = model.memtable_kept();
+                        db.flush(&memtable, Garbage::Leave).unwrap();
                         flushes -= 1;
                         flushes_meanwhile += 1;
                         continue;
@@ -114,22 +114,22 @@ mod slow {
                     }
                 }
                 let mut copy = rewrite.finish().unwrap();
-                let before = base.reader().unwrap();
-                copy.take_name_of(&base).unwrap();
+                let before = db.reader().unwrap();
+                copy.take_name_of(&db).unwrap();
                 assert_eq!(everything(&copy.reader().unwrap()), everything(&before));
                 // Who reads from the old one goes on reading.
                 before.verify().unwrap();
-                assert!(!base.is_unused());
+                assert!(!db.is_unused());
                 drop(before);
-                assert!(base.is_unused());
-                base.refuse_changes();
-                base = Arc::new(copy);
+                assert!(db.is_unused());
+                db.refuse_changes();
+                db = Arc::new(copy);
                 defragmentations += 1;
                 if model.rng.below(3) == 0 {
-                    base.halt();
-                    base = Arc::new(Base::open(&fs, &path(), SMALL_CACHE_BYTES).unwrap());
+                    db.halt();
+                    db = Arc::new(Db::open(&fs, &path(), SMALL_CACHE_BYTES).unwrap());
                 }
-                answers += model.check(&base);
+                answers += model.check(&db);
             }
         }
         println!(

@@ -7,28 +7,28 @@ fn changes(from: i64, count: i64) -> Vec<Change> {
 }
 
 #[test]
-fn after_a_failed_call_base_refuses_and_the_file_holds_one_part_or_both() {
+fn after_a_failed_call_db_refuses_and_the_file_holds_one_part_or_both() {
     // As the thread that flushes does: before a sync pages are written back.
     crate::db::file::pacer::Pacer::enter_background();
     let (mut failed, mut old, mut new) = (0, 0, 0);
     for calls in 0..200 {
         let disk = MemoryDisk::new();
-        let base = new_base(&disk);
-        base.flush(&part(1, -1, changes(2, 100)), Garbage::Drop).unwrap();
+        let db = new_db(&disk);
+        db.flush(&memtable(1, -1, changes(2, 100)), Garbage::Drop).unwrap();
         disk.fail_after(calls);
-        let result = base.flush(&part(2, 80, changes(102, 100)), Garbage::Drop);
+        let result = db.flush(&memtable(2, 80, changes(102, 100)), Garbage::Drop);
         if let Err(error) = &result {
             assert!(error.is_final(), "{error}");
             disk.fail_after(u64::MAX);
-            let again = base.flush(&part(2, 80, changes(102, 100)), Garbage::Drop).unwrap_err();
+            let again = db.flush(&memtable(2, 80, changes(102, 100)), Garbage::Drop).unwrap_err();
             assert!(again.is_final(), "{again}");
             failed += 1;
         }
-        base.halt();
-        drop(base);
+        db.halt();
+        drop(db);
         disk.fail_after(u64::MAX);
-        let base = reopen(&disk);
-        let reader = base.reader().unwrap();
+        let db = reopen(&disk);
+        let reader = db.reader().unwrap();
         reader.verify().unwrap();
         match reader.applied().position {
             Position(1) => old += 1,
@@ -47,31 +47,31 @@ fn after_a_failed_call_base_refuses_and_the_file_holds_one_part_or_both() {
 #[test]
 fn a_disk_without_space_refuses_before_anything_is_begun() {
     let disk = MemoryDisk::new();
-    let base = new_base(&disk);
-    base.flush(&part(1, -1, changes(2, 1000)), Garbage::Drop).unwrap();
-    let before = (disk.read(&path()), base.bytes_written());
-    disk.set_capacity(base.size_bytes());
-    let next = part(2, -1, changes(1002, 20_000));
-    assert_eq!(base.reserve(&next, Garbage::Drop), Err(Error::NoSpace));
-    assert_eq!((disk.read(&path()), base.bytes_written()), before);
+    let db = new_db(&disk);
+    db.flush(&memtable(1, -1, changes(2, 1000)), Garbage::Drop).unwrap();
+    let before = (disk.read(&path()), db.bytes_written());
+    disk.set_capacity(db.size_bytes());
+    let next = memtable(2, -1, changes(1002, 20_000));
+    assert_eq!(db.reserve(&next, Garbage::Drop), Err(Error::NoSpace));
+    assert_eq!((disk.read(&path()), db.bytes_written()), before);
     disk.set_capacity(u64::MAX);
-    base.reserve(&next, Garbage::Drop).unwrap();
-    base.flush(&next, Garbage::Drop).unwrap();
+    db.reserve(&next, Garbage::Drop).unwrap();
+    db.flush(&next, Garbage::Drop).unwrap();
 }
 
 #[test]
 fn a_flush_that_was_reserved_fits() {
     let disk = MemoryDisk::new();
-    let base = new_base(&disk);
+    let db = new_db(&disk);
     let (mut position, mut next, mut refused) = (0, 2, 0);
     for step in 1..40_u64 {
         let capacity = step * (300 << 10);
         disk.set_capacity(capacity);
         position += 1;
-        let part = part(position, (next - 500).max(-1), changes(next, 700));
-        match base.reserve(&part, Garbage::Drop) {
+        let memtable = memtable(position, (next - 500).max(-1), changes(next, 700));
+        match db.reserve(&memtable, Garbage::Drop) {
             Ok(garbage) => {
-                base.flush(&part, garbage).unwrap();
+                db.flush(&memtable, garbage).unwrap();
                 next += 700;
             }
             Err(error) => {
@@ -79,37 +79,37 @@ fn a_flush_that_was_reserved_fits() {
                 refused += 1;
             }
         }
-        assert!(base.size_bytes() <= capacity);
-        assert!(base.backend.written_to() <= base.size_bytes(), "written where no blocks were");
+        assert!(db.size_bytes() <= capacity);
+        assert!(db.backend.written_to() <= db.size_bytes(), "written where no blocks were");
     }
     println!("{refused} of 39 refused");
     assert!((1..35).contains(&refused));
 }
 
 #[test]
-fn a_halted_base_writes_nothing_when_it_is_dropped() {
+fn a_halted_db_writes_nothing_when_it_is_dropped() {
     let disk = MemoryDisk::new();
-    let base = new_base(&disk);
-    base.flush(&part(1, -1, changes(2, 100)), Garbage::Drop).unwrap();
+    let db = new_db(&disk);
+    db.flush(&memtable(1, -1, changes(2, 100)), Garbage::Drop).unwrap();
     let before = disk.read(&path());
-    base.halt();
-    assert!(base.flush(&part(2, -1, changes(102, 100)), Garbage::Drop).unwrap_err().is_final());
-    drop(base);
+    db.halt();
+    assert!(db.flush(&memtable(2, -1, changes(102, 100)), Garbage::Drop).unwrap_err().is_final());
+    drop(db);
     assert!(disk.read(&path()) == before, "the file changed");
     reopen(&disk).reader().unwrap().verify().unwrap();
 }
 
 #[test]
-fn a_reader_outlives_base_and_flushes() {
+fn a_reader_outlives_db_and_flushes() {
     fn shared<T: Send + Sync>(value: T) -> T {
         value
     }
     let disk = MemoryDisk::new();
-    let base = new_base(&disk);
-    base.flush(&part(1, -1, changes(2, 100)), Garbage::Drop).unwrap();
-    let reader = shared(base.reader().unwrap());
-    base.flush(&part(2, 150, changes(102, 100)), Garbage::Drop).unwrap();
-    drop(base);
+    let db = new_db(&disk);
+    db.flush(&memtable(1, -1, changes(2, 100)), Garbage::Drop).unwrap();
+    let reader = shared(db.reader().unwrap());
+    db.flush(&memtable(2, 150, changes(102, 100)), Garbage::Drop).unwrap();
+    drop(db);
     reader.verify().unwrap();
     assert_eq!(reader.applied().position, Position(1));
     assert_eq!(versions(&reader).len(), 100);

@@ -15,15 +15,15 @@ fn set(features: &[Feature]) -> Features {
 }
 
 /// The payloads of the rows of `meta` that announce features.
-fn announcement(base: &Base) -> BTreeMap<&'static str, Vec<u8>> {
-    let table = base.database.begin_read().unwrap().open_table(tables::META).unwrap();
+fn announcement(db: &Db) -> BTreeMap<&'static str, Vec<u8>> {
+    let table = db.database.begin_read().unwrap().open_table(tables::META).unwrap();
     let payload = |name: &'static str| Some((name, table.get(name.as_bytes()).unwrap()?.value()[4..].to_vec()));
     ["format", "keeps", "features"].into_iter().filter_map(payload).collect()
 }
 
-fn announce(base: &Base, features: Features) {
+fn announce(db: &Db, features: Features) {
     let write = |txn: &redb::WriteTransaction| features.write(&mut txn.open_table(tables::META).unwrap());
-    transaction::durably(&base.database, write).unwrap();
+    transaction::durably(&db.database, write).unwrap();
 }
 
 #[test]
@@ -43,12 +43,12 @@ fn each_set_of_features_is_these_rows_and_comes_back() {
         (set(&[Trial]), 7, Some(("features", b"\0\0\0\x05trial"))),
         (set(&[Access, KeptHistory, ValueFiles, Trial]), 7, Some(("features", all_names))),
     ] {
-        let base = new_base(&MemoryDisk::new());
-        announce(&base, features);
+        let db = new_db(&MemoryDisk::new());
+        announce(&db, features);
         let mut expected = BTreeMap::from([("format", vec![0, 0, 0, format])]);
         expected.extend(more.map(|(name, payload)| (name, payload.to_vec())));
-        assert_eq!(announcement(&base), expected, "{features}");
-        let table = base.database.begin_read().unwrap().open_table(tables::META).unwrap();
+        assert_eq!(announcement(&db), expected, "{features}");
+        let table = db.database.begin_read().unwrap().open_table(tables::META).unwrap();
         let read = StoredFormat::read(&table).unwrap().features("reading").unwrap();
         // The sums tell whether there are users.
         assert_eq!(read.with(Access, false), features.with(Access, false));
@@ -68,11 +68,11 @@ impl TrialDirectory {
         let environment = Environment { fs: Arc::new(disk.clone()), clock, entropy: Arc::new(SystemEntropy) };
         let directory = TrialDirectory { disk, environment };
         directory.open("/data").unwrap().close().unwrap();
-        let base = directory.base("/data/base.redb");
+        let db = directory.db("/data/base.redb");
         let policy = HistoryPolicy { retention: std::time::Duration::MAX, bytes_max: None, skip: Vec::new() };
-        base.set_kept(Some(&KeptHistory::with_policy(None, policy, Revision(1)))).unwrap();
-        set_trial(&base, true);
-        drop(base);
+        db.set_kept(Some(&KeptHistory::with_policy(None, policy, Revision(1)))).unwrap();
+        set_trial(&db, true);
+        drop(db);
         let keyspace = directory.open("/data").unwrap();
         let value = crate::PutValue::Set("value".into());
         let key = crate::Key::new("key").unwrap();
@@ -89,8 +89,8 @@ impl TrialDirectory {
         Keyspace::open(Path::new(dir), TrialDirectory::options(), self.environment.clone())
     }
 
-    fn base(&self, file: &str) -> Base {
-        Base::open(&self.environment.fs, Path::new(file), CACHE_BYTES).unwrap()
+    fn db(&self, file: &str) -> Db {
+        Db::open(&self.environment.fs, Path::new(file), CACHE_BYTES).unwrap()
     }
 
     fn verify(&self) -> Result<crate::VerifyReport, Error> {
@@ -102,7 +102,7 @@ impl TrialDirectory {
     }
 
     fn chunks(&self) -> Vec<Vec<u8>> {
-        StatePieces::new(self.base("/data/base.redb").reader().unwrap()).map(Result::unwrap).collect()
+        StatePieces::new(self.db("/data/base.redb").reader().unwrap()).map(Result::unwrap).collect()
     }
 
     fn receive(&self, file: &str, chunks: &[Vec<u8>]) -> Result<Position, Error> {
@@ -112,7 +112,7 @@ impl TrialDirectory {
     /// Overwrites a row of `meta`.
     fn alter(&self, name: &str, payload: &[u8]) {
         let row = layout::seal(name.as_bytes(), |out| out.extend(payload));
-        transaction::durably(&self.base("/data/base.redb").database, |txn| {
+        transaction::durably(&self.db("/data/base.redb").database, |txn| {
             txn.open_table(tables::META).unwrap().insert(name.as_bytes(), row.as_slice()).unwrap();
             Ok(())
         })
@@ -121,17 +121,17 @@ impl TrialDirectory {
 
     #[track_caller]
     fn check(&self, file: &str, features: &[Feature]) {
-        let base = self.base(file);
-        assert_eq!(announcement(&base)["format"], [0, 0, 0, 7]);
-        assert_eq!(base.meta().features, set(features));
-        let reader = base.reader().unwrap();
+        let db = self.db(file);
+        assert_eq!(announcement(&db)["format"], [0, 0, 0, 7]);
+        assert_eq!(db.meta().features, set(features));
+        let reader = db.reader().unwrap();
         assert_eq!(versions(&reader), [("key".into(), at(2, 0))]);
         reader.verify().unwrap();
     }
 }
 
-fn set_trial(base: &Base, is_used: bool) {
-    base.commit(|txn, before| {
+fn set_trial(db: &Db, is_used: bool) {
+    db.commit(|txn, before| {
         let meta = Meta { features: before.features.with(Feature::Trial, is_used), ..*before };
         meta.write(txn.redb).map(|()| (meta, ()))
     })
@@ -163,10 +163,10 @@ fn a_named_feature_outlives_flush_defragmentation_transfer_and_salvage() {
 #[test]
 fn a_file_returns_to_its_old_format_when_the_feature_goes() {
     let directory = TrialDirectory::new();
-    let base = directory.base("/data/base.redb");
-    set_trial(&base, false);
-    assert_eq!(announcement(&base), BTreeMap::from([("format", vec![0, 0, 0, 5])]));
-    drop(base);
+    let db = directory.db("/data/base.redb");
+    set_trial(&db, false);
+    assert_eq!(announcement(&db), BTreeMap::from([("format", vec![0, 0, 0, 5])]));
+    drop(db);
     let chunks = directory.chunks();
     assert_eq!(chunks[0][0], TableId::Index as u8);
     assert_eq!(chunks.last().unwrap()[..5], [255, 0, 0, 0, 5]);

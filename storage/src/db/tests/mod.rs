@@ -1,4 +1,4 @@
-//! Base against a model, and against a disk that fails.
+//! The database file against a model, and against a disk that fails.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
 
@@ -20,6 +20,7 @@ mod defragmentation;
 mod disk;
 mod faults;
 mod features;
+mod kept_size;
 mod model;
 mod packing;
 mod pages;
@@ -28,7 +29,6 @@ mod refusals;
 mod row_count;
 mod scrubbing;
 mod sweeping;
-mod tally;
 
 use disk::MemoryDisk;
 
@@ -42,12 +42,12 @@ fn on(disk: &MemoryDisk) -> Arc<dyn FileSystem> {
     Arc::new(disk.clone())
 }
 
-fn new_base(disk: &MemoryDisk) -> Base {
-    Base::create(&on(disk), &path(), CACHE_BYTES).unwrap()
+fn new_db(disk: &MemoryDisk) -> Db {
+    Db::create(&on(disk), &path(), CACHE_BYTES).unwrap()
 }
 
-fn reopen(disk: &MemoryDisk) -> Base {
-    Base::open(&on(disk), &path(), CACHE_BYTES).unwrap()
+fn reopen(disk: &MemoryDisk) -> Db {
+    Db::open(&on(disk), &path(), CACHE_BYTES).unwrap()
 }
 
 fn at(main: i64, sub: i64) -> RevisionPair {
@@ -64,21 +64,21 @@ fn tombstone(key: &str, main: i64) -> Change {
 }
 
 /// A memtable of these changes, in order, that ends at the last one.
-fn part(position: u64, compacted: i64, changes: Vec<Change>) -> PartData {
-    let mut part = PartData::default();
-    part.applied.position = Position(position);
-    part.applied.compacted = Revision(compacted);
-    part.applied.revision = changes.last().map_or(Revision::FIRST, |change| change.at.main);
+fn memtable(position: u64, compacted: i64, changes: Vec<Change>) -> MemtableData {
+    let mut memtable = MemtableData::default();
+    memtable.applied.position = Position(position);
+    memtable.applied.compacted = Revision(compacted);
+    memtable.applied.revision = changes.last().map_or(Revision::FIRST, |change| change.at.main);
     for change in changes {
         let change = Arc::new(change);
-        part.keys.entry(change.key.clone()).or_default().push(Arc::clone(&change));
-        part.changes.push(change);
+        memtable.keys.entry(change.key.clone()).or_default().push(Arc::clone(&change));
+        memtable.changes.push(change);
     }
-    part
+    memtable
 }
 
 /// Every (key, revision) in the index, in order of key, oldest first.
-fn versions(reader: &BaseReader) -> Vec<(Bytes, RevisionPair)> {
+fn versions(reader: &DbReader) -> Vec<(Bytes, RevisionPair)> {
     let mut found = Vec::new();
     reader
         .each_row(TableId::Index, |key, row| {
@@ -93,9 +93,9 @@ fn versions(reader: &BaseReader) -> Vec<(Bytes, RevisionPair)> {
 
 #[test]
 fn what_every_put_asks_for_is_answered_while_a_commit_is_made() {
-    let base = new_base(&MemoryDisk::new());
-    base.flush(&part(1, 1, vec![put("a", 2, "value")]), Garbage::Drop).unwrap();
-    let before = base.totals();
-    let within = base.commit(|_, meta| Ok((*meta, (base.totals(), base.swept())))).unwrap();
-    assert_eq!(within, (before, base.swept()));
+    let db = new_db(&MemoryDisk::new());
+    db.flush(&memtable(1, 1, vec![put("a", 2, "value")]), Garbage::Drop).unwrap();
+    let before = db.totals();
+    let within = db.commit(|_, meta| Ok((*meta, (db.totals(), db.swept())))).unwrap();
+    assert_eq!(within, (before, db.swept()));
 }

@@ -27,7 +27,7 @@ pub(super) struct Model {
     applied: Applied,
     /// Per key every version, oldest first.
     all: BTreeMap<Bytes, Vec<Arc<Change>>>,
-    /// Per key the versions that base must contain after the flushes so far, by the rule of compaction.
+    /// Per key the versions that database file must contain after the flushes so far, by the rule of compaction.
     stored: BTreeMap<Bytes, Vec<Arc<Change>>>,
     dropped: u64,
     /// So many keys are written.
@@ -73,22 +73,22 @@ impl Model {
         Some(Change { key, at, kind })
     }
 
-    pub(super) fn part(&mut self) -> PartData {
-        let part = self.random_part();
-        self.store(&part);
-        part
+    pub(super) fn memtable(&mut self) -> MemtableData {
+        let memtable = self.random_memtable();
+        self.store(&memtable);
+        memtable
     }
 
     /// A memtable for a flush that drops nothing.
-    pub(super) fn part_kept(&mut self) -> PartData {
-        let part = self.random_part();
-        for (key, changes) in &part.keys {
+    pub(super) fn memtable_kept(&mut self) -> MemtableData {
+        let memtable = self.random_memtable();
+        for (key, changes) in &memtable.keys {
             self.stored.entry(key.clone()).or_default().extend(changes.iter().cloned());
         }
-        part
+        memtable
     }
 
-    fn random_part(&mut self) -> PartData {
+    fn random_memtable(&mut self) -> MemtableData {
         let mut changes = Vec::new();
         for _ in 0..self.rng.below(30) {
             let main = self.applied.revision.next();
@@ -107,15 +107,15 @@ impl Model {
         }
         self.applied.position = self.applied.position.next();
         self.applied.time_ms += self.rng.below(1000) as u64;
-        let mut part = part(0, 0, changes);
-        part.applied = self.applied;
-        part
+        let mut memtable = memtable(0, 0, changes);
+        memtable.applied = self.applied;
+        memtable
     }
 
     /// What a flush must leave of each key of the memtable.
-    fn store(&mut self, part: &PartData) {
+    fn store(&mut self, memtable: &MemtableData) {
         let compacted = self.applied.compacted;
-        for (key, changes) in &part.keys {
+        for (key, changes) in &memtable.keys {
             let versions = self.stored.entry(key.clone()).or_default();
             versions.extend(changes.iter().cloned());
             let before = versions.len();
@@ -125,14 +125,14 @@ impl Model {
     }
 
     /// Sweeps up to the compacted revision, in steps of random size, and does the same to what must be stored.
-    pub(super) fn sweep(&mut self, base: &Base) -> u64 {
+    pub(super) fn sweep(&mut self, db: &Db) -> u64 {
         let compacted = self.applied.compacted;
         let mut dropped = 0;
         loop {
             let rows_max = 1 + self.rng.below(20);
-            assert_eq!(base.reserve_sweep(rows_max).unwrap(), rows_max);
-            let report = base.sweep(compacted, rows_max).unwrap();
-            base.reader().unwrap().verify().unwrap();
+            assert_eq!(db.reserve_sweep(rows_max).unwrap(), rows_max);
+            let report = db.sweep(compacted, rows_max).unwrap();
+            db.reader().unwrap().verify().unwrap();
             dropped += report.versions_dropped;
             if report.done {
                 break;
@@ -151,12 +151,12 @@ impl Model {
         dropped
     }
 
-    pub(super) fn check(&mut self, base: &Base) -> u64 {
-        let reader = base.reader().unwrap();
+    pub(super) fn check(&mut self, db: &Db) -> u64 {
+        let reader = db.reader().unwrap();
         reader.verify().unwrap();
-        assert_eq!(reader.count_rows(), Ok(*base.row_count()));
+        assert_eq!(reader.count_rows(), Ok(*db.row_count()));
         assert_eq!(reader.applied(), self.applied);
-        assert_eq!(reader.meta, *base.meta.lock().unwrap());
+        assert_eq!(reader.meta, *db.meta.lock().unwrap());
         let stored: BTreeSet<_> =
             self.stored.values().flatten().map(|change| (change.key.clone(), change.at)).collect();
         assert!(stored.into_iter().eq(versions(&reader)), "stored versions");
@@ -168,7 +168,7 @@ impl Model {
         answers
     }
 
-    fn check_revision(&mut self, reader: &BaseReader, main: Revision) -> u64 {
+    fn check_revision(&mut self, reader: &DbReader, main: Revision) -> u64 {
         let sub = if self.rng.below(2) == 0 { i64::MAX } else { self.rng.between(0, 3) };
         // Within the compacted revision only the whole of it is promised.
         let sub = if main <= self.applied.compacted { i64::MAX } else { sub };
@@ -197,7 +197,7 @@ impl Model {
         self.all.len() as u64
     }
 
-    fn check_changes(&mut self, reader: &BaseReader) {
+    fn check_changes(&mut self, reader: &DbReader) {
         let lowest = self.applied.compacted.0.max(2);
         let span = (self.applied.revision.0 - lowest + 2).max(1);
         let from = Revision(lowest + self.rng.between(0, span - 1));
@@ -231,7 +231,7 @@ fn compact(versions: &mut Vec<Arc<Change>>, compacted: Revision) {
     });
 }
 
-fn same(reader: &BaseReader, wanted: Option<&Arc<Change>>, got: Option<(RevisionPair, &Version)>, compacted: Revision) {
+fn same(reader: &DbReader, wanted: Option<&Arc<Change>>, got: Option<(RevisionPair, &Version)>, compacted: Revision) {
     let (wanted, (at, version)) = match (wanted, got) {
         // A deletion below the compacted revision may be gone.
         (Some(wanted), None) => {
@@ -252,7 +252,7 @@ fn same(reader: &BaseReader, wanted: Option<&Arc<Change>>, got: Option<(Revision
             assert_eq!((create, version, lease), (c, v, l));
             let found = match kept {
                 IndexValue::Inline(value) => value.clone(),
-                IndexValue::History(len) => {
+                IndexValue::InChanges(len) => {
                     let found = reader.value(at).unwrap();
                     assert_eq!(reader.on_pages(&[at]).unwrap()[0].value(), found);
                     assert_eq!(*len, found.len() as u64);
@@ -265,9 +265,9 @@ fn same(reader: &BaseReader, wanted: Option<&Arc<Change>>, got: Option<(Revision
     }
 }
 
-/// The same base as an older release would have written it: a row for each version.
-fn in_format_2(base: Base, disk: &MemoryDisk) -> Base {
-    let (meta, rows) = super::build::everything(&base.reader().unwrap());
+/// The same database file as an older release would have written it: a row for each version.
+fn in_format_2(db: Db, disk: &MemoryDisk) -> Db {
+    let (meta, rows) = super::build::everything(&db.reader().unwrap());
     let older = PathBuf::from("/data/older.redb");
     let mut builder = Builder::create(&on(disk), &older, CACHE_BYTES).unwrap();
     for (table, key, row) in rows {
@@ -281,33 +281,33 @@ fn in_format_2(base: Base, disk: &MemoryDisk) -> Base {
             builder.append(table, &key, &layout::index_row(&key, std::slice::from_ref(version))).unwrap();
         }
     }
-    drop((builder.finish(meta.applied, meta.cursor).unwrap(), base));
+    drop((builder.finish(meta.applied, meta.cursor).unwrap(), db));
     disk.write(&path(), disk.read(&older));
     reopen(disk)
 }
 
 #[test]
-fn a_base_with_a_row_for_each_version_goes_on() {
+fn a_db_with_a_row_for_each_version_goes_on() {
     let (mut answers, mut swept, mut runs) = (0, 0, 0);
     for seed in [1, 2, 3, 5, 7] {
         let disk = MemoryDisk::new();
-        let mut base = new_base(&disk);
+        let mut db = new_db(&disk);
         let mut model = Model::new(seed);
         for round in 0..12 {
-            base.flush(&model.part(), Garbage::Drop).unwrap();
+            db.flush(&model.memtable(), Garbage::Drop).unwrap();
             if round == 5 {
-                base = in_format_2(base, &disk);
-                let meta = base.reader().unwrap().meta;
-                assert_eq!(meta.sums.of(TableId::Index).rows, meta.sums.of(TableId::History).rows);
+                db = in_format_2(db, &disk);
+                let meta = db.reader().unwrap().meta;
+                assert_eq!(meta.sums.of(TableId::Index).rows, meta.sums.of(TableId::Changes).rows);
             }
             if round > 5 {
-                answers += model.check(&base);
-                swept += model.sweep(&base);
-                answers += model.check(&base);
+                answers += model.check(&db);
+                swept += model.sweep(&db);
+                answers += model.check(&db);
             }
         }
-        let meta = base.reader().unwrap().meta;
-        runs += meta.sums.of(TableId::History).rows - meta.sums.of(TableId::Index).rows;
+        let meta = db.reader().unwrap().meta;
+        runs += meta.sums.of(TableId::Changes).rows - meta.sums.of(TableId::Index).rows;
     }
     println!("{answers} answers, {swept} versions swept, {runs} versions share a row with a newer one");
     assert!(answers >= 2000 && swept >= 100 && runs >= 20);
@@ -316,7 +316,7 @@ fn a_base_with_a_row_for_each_version_goes_on() {
 #[test]
 fn versions_of_a_hot_key_share_rows_until_they_are_compacted() {
     let (disk, name) = (MemoryDisk::new(), Bytes::from_static(b"hot"));
-    let base = new_base(&disk);
+    let db = new_db(&disk);
     let change = |version: i64| {
         let value = Bytes::from_static(if version < 500 { &[7; 100] } else { &[8; 101] });
         let kind = ChangeKind::Put { create: Revision(2), version, lease: 9, value };
@@ -324,12 +324,12 @@ fn versions_of_a_hot_key_share_rows_until_they_are_compacted() {
     };
     for (position, first) in (1..).zip((1..=1000).step_by(25)) {
         let changes = (first..first + 25).map(change).collect();
-        base.flush(&part(position, -1, changes), Garbage::Drop).unwrap();
+        db.flush(&memtable(position, -1, changes), Garbage::Drop).unwrap();
     }
-    let rows = |base: &Base| base.reader().unwrap().meta.sums.of(TableId::Index).rows;
+    let rows = |db: &Db| db.reader().unwrap().meta.sums.of(TableId::Index).rows;
     // 1 to 63, 64 to 127, and so on.
-    assert_eq!(rows(&base), 1000 / 64 + 1);
-    let reader = base.reader().unwrap();
+    assert_eq!(rows(&db), 1000 / 64 + 1);
+    let reader = db.reader().unwrap();
     reader.verify().unwrap();
     for version in 1..=1000 {
         let (place, found) = reader.get(&name, at(1 + version, 5)).unwrap().unwrap();
@@ -337,12 +337,12 @@ fn versions_of_a_hot_key_share_rows_until_they_are_compacted() {
     }
     drop(reader);
     // The row in which the compacted revision lies begins with the version that is left, the rows behind it are gone.
-    base.flush(&part(41, 1 + 500, vec![change(1001)]), Garbage::Drop).unwrap();
-    assert_eq!(rows(&base), (1001 / 64 + 1) - 500 / 64);
-    assert_eq!(base.reader().unwrap().changes_stored(), 1001 - 499);
-    while !base.sweep(Revision(1 + 900), 100).unwrap().done {}
-    assert_eq!((rows(&base), base.reader().unwrap().changes_stored()), (1001 / 64 + 1 - 900 / 64, 1001 - 899));
-    base.reader().unwrap().verify().unwrap();
+    db.flush(&memtable(41, 1 + 500, vec![change(1001)]), Garbage::Drop).unwrap();
+    assert_eq!(rows(&db), (1001 / 64 + 1) - 500 / 64);
+    assert_eq!(db.reader().unwrap().changes_stored(), 1001 - 499);
+    while !db.sweep(Revision(1 + 900), 100).unwrap().done {}
+    assert_eq!((rows(&db), db.reader().unwrap().changes_stored()), (1001 / 64 + 1 - 900 / 64, 1001 - 899));
+    db.reader().unwrap().verify().unwrap();
 }
 
 /// `.ci/run quick` does without them.
@@ -362,34 +362,34 @@ mod slow {
 
     fn check_life(seed: u64, seen: &mut Coverage) {
         let disk = MemoryDisk::new();
-        let mut base = new_base(&disk);
+        let mut db = new_db(&disk);
         let mut model = Model::new(seed);
         for _ in 0..20 {
             if model.rng.below(4) == 0 {
-                base.set_compression(model.rng.chance(70)).unwrap();
+                db.set_compression(model.rng.chance(70)).unwrap();
             }
-            if base.meta().compression.has_backlog() && model.rng.chance(30) {
-                base.recode(&base.plan_recode().unwrap()).unwrap();
+            if db.meta().compression.has_backlog() && model.rng.chance(30) {
+                db.recode(&db.plan_recode().unwrap()).unwrap();
             }
-            seen.saved_bytes += base.meta().compression.bytes.saved();
-            let part = model.part();
-            base.reserve(&part, Garbage::Drop).unwrap();
-            let written_before = base.bytes_written();
-            base.flush(&part, Garbage::Drop).unwrap();
-            assert!(base.bytes_written() > written_before);
+            seen.saved_bytes += db.meta().compression.bytes.saved();
+            let memtable = model.memtable();
+            db.reserve(&memtable, Garbage::Drop).unwrap();
+            let written_before = db.bytes_written();
+            db.flush(&memtable, Garbage::Drop).unwrap();
+            assert!(db.bytes_written() > written_before);
             seen.flushes += 1;
             if model.rng.below(4) == 0 {
                 if model.rng.below(2) == 0 {
-                    base.halt();
+                    db.halt();
                     seen.crashes += 1;
                 }
-                drop(base);
-                base = reopen(&disk);
+                drop(db);
+                db = reopen(&disk);
             }
-            seen.answers += model.check(&base);
+            seen.answers += model.check(&db);
             if model.rng.below(3) == 0 {
-                seen.swept += model.sweep(&base);
-                seen.answers += model.check(&base);
+                seen.swept += model.sweep(&db);
+                seen.answers += model.check(&db);
             }
         }
         seen.dropped += model.dropped;

@@ -16,7 +16,7 @@ fn pages_of_every_length_match_their_checksums() {
         }
         Ok(())
     };
-    transaction::durably(&new_base(&disk).database, write).unwrap();
+    transaction::durably(&new_db(&disk).database, write).unwrap();
 
     let txn = reopen(&disk).reader().unwrap();
     for (name, value) in &names {
@@ -41,14 +41,14 @@ fn one_wrong_byte_of_a_row_is_located() {
 #[test]
 fn no_zeroed_sector_lets_a_flush_overwrite_a_row() {
     let changes = |from: i64| (from..from + 150).map(|main| put(&format!("key {main}"), main, vec![1; 100])).collect();
-    let write = |base: &Base| base.flush(&part(3, -1, changes(200)), Garbage::Drop);
+    let write = |db: &Db| db.flush(&memtable(3, -1, changes(200)), Garbage::Drop);
     let disk = MemoryDisk::new();
-    let base = new_base(&disk);
-    base.flush(&part(1, -1, changes(2)), Garbage::Drop).unwrap();
-    base.flush(&part(2, -1, vec![put("key 2", 152, "again")]), Garbage::Drop).unwrap();
+    let db = new_db(&disk);
+    db.flush(&memtable(1, -1, changes(2)), Garbage::Drop).unwrap();
+    db.flush(&memtable(2, -1, vec![put("key 2", 152, "again")]), Garbage::Drop).unwrap();
     let image = disk.read(&path());
-    write(&base).unwrap();
-    let right = everything(&base.reader().unwrap()).1;
+    write(&db).unwrap();
+    let right = everything(&db.reader().unwrap()).1;
 
     let mut refused_starts = 0;
     for at in (0..image.len()).step_by(512).filter(|at| image[*at..*at + 512] != [0; 512]) {
@@ -57,22 +57,22 @@ fn no_zeroed_sector_lets_a_flush_overwrite_a_row() {
         let disk = MemoryDisk::new();
         disk.write(&path(), damaged);
         let copy = disk.copy();
-        let Ok(base) = Base::open(&on(&disk), &path(), CACHE_BYTES) else {
+        let Ok(db) = Db::open(&on(&disk), &path(), CACHE_BYTES) else {
             refused_starts += 1;
             continue;
         };
 
-        let was_whole = try_everything(&base.reader().unwrap()).is_ok();
-        if write(&base).is_ok() {
+        let was_whole = try_everything(&db.reader().unwrap()).is_ok();
+        if write(&db).is_ok() {
             assert!(was_whole, "a flush after damage at {at} was seen");
             assert!(everything(&reopen(&disk).reader().unwrap()).1 == right, "zeros at {at}");
         } else {
-            let base = reopen(&copy);
-            while base.scrub_step(usize::MAX).is_ok_and(|step| !step.done) {}
-            assert!(base.verdict().worst().is_some(), "only a flush finds the zeros at {at}");
+            let db = reopen(&copy);
+            while db.scrub_step(usize::MAX).is_ok_and(|step| !step.done) {}
+            assert!(db.verdict().worst().is_some(), "only a flush finds the zeros at {at}");
 
             let before = copy.read(&path());
-            drop(base);
+            drop(db);
             assert!(copy.read(&path()) == before, "redb has closed a file with zeros at {at}");
         }
     }
@@ -82,10 +82,10 @@ fn no_zeroed_sector_lets_a_flush_overwrite_a_row() {
 #[test]
 fn a_torn_length_in_the_header_is_told_from_a_lost_end() {
     let disk = MemoryDisk::new();
-    let base = new_base(&disk);
+    let db = new_db(&disk);
     let changes = (2..3000).map(|main| put(&format!("key {main}"), main, vec![1; 500])).collect();
-    base.flush(&part(1, -1, changes), Garbage::Drop).unwrap();
-    let right = everything(&base.reader().unwrap()).1;
+    db.flush(&memtable(1, -1, changes), Garbage::Drop).unwrap();
+    let right = everything(&db.reader().unwrap()).1;
 
     // The lowest byte of the number of pages is from another length.
     let mut image = disk.read(&path());
@@ -99,6 +99,6 @@ fn a_torn_length_in_the_header_is_told_from_a_lost_end() {
     image[29] = 1;
     image.truncate((1 + 0x100) * 4096);
     torn.write(&path(), image);
-    let refusal = Base::open(&on(&torn), &path(), CACHE_BYTES).unwrap_err().to_string();
+    let refusal = Db::open(&on(&torn), &path(), CACHE_BYTES).unwrap_err().to_string();
     assert!(refusal.contains("cut short"), "{refusal}");
 }

@@ -8,15 +8,15 @@ const PAGE_BYTES: usize = 4096;
 /// A cache that keeps almost nothing, so that redb reads its own writes from the file.
 const TINY_CACHE_BYTES: usize = 8 * PAGE_BYTES;
 
-/// A base whose trees have branches, and pages of several sizes.
-fn filled(disk: &MemoryDisk, cache_bytes: usize) -> Base {
-    let base = Base::create(&on(disk), &path(), cache_bytes).unwrap();
+/// A database file whose trees have branches, and pages of several sizes.
+fn filled(disk: &MemoryDisk, cache_bytes: usize) -> Db {
+    let db = Db::create(&on(disk), &path(), cache_bytes).unwrap();
     let key = |main: i64| format!("key {main:04}").repeat(if main % 100 == 0 { 2000 } else { 1 });
     for (position, revisions) in [(1, 2..500), (2, 500..1000)] {
         let changes = revisions.map(|main| put(&key(main), main, format!("value {main:04}").repeat(20)));
-        base.flush(&part(position, -1, changes.collect()), Garbage::Drop).unwrap();
+        db.flush(&memtable(position, -1, changes.collect()), Garbage::Drop).unwrap();
     }
-    base
+    db
 }
 
 #[test]
@@ -25,23 +25,23 @@ fn redb_reads_only_whole_pages_that_a_parent_names() {
     let right = everything(&filled(&disk, CACHE_BYTES).reader().unwrap()).1;
 
     for cache_bytes in [TINY_CACHE_BYTES, CACHE_BYTES] {
-        let base = Base::open(&on(&disk), &path(), cache_bytes).unwrap();
-        assert!(everything(&base.reader().unwrap()).1 == right);
-        assert!(base.verdict().worst().is_none());
+        let db = Db::open(&on(&disk), &path(), cache_bytes).unwrap();
+        assert!(everything(&db.reader().unwrap()).1 == right);
+        assert!(db.verdict().worst().is_none());
     }
 }
 
 #[test]
 fn redb_reads_a_page_back_as_it_wrote_it() {
     let disk = MemoryDisk::new();
-    let base = filled(&disk, TINY_CACHE_BYTES);
+    let db = filled(&disk, TINY_CACHE_BYTES);
 
-    let read_before = base.backend.bytes_read();
-    everything(&base.reader().unwrap());
-    assert!(base.backend.bytes_read() - read_before > 10 * TINY_CACHE_BYTES as u64);
+    let read_before = db.backend.bytes_read();
+    everything(&db.reader().unwrap());
+    assert!(db.backend.bytes_read() - read_before > 10 * TINY_CACHE_BYTES as u64);
 
-    base.guard.check_name(&disk).unwrap();
-    assert!(base.verdict().worst().is_none());
+    db.guard.check_name(&disk).unwrap();
+    assert!(db.verdict().worst().is_none());
 }
 
 #[test]
@@ -64,10 +64,10 @@ fn a_dead_end_fails_only_its_own_reads() {
     image.chunks_mut(PAGE_BYTES).filter(has_the_value).for_each(|page| page.fill(0));
     disk.write(&path(), image);
 
-    let base = Base::open(&on(&disk), &path(), TINY_CACHE_BYTES).unwrap();
-    assert!(base.verdict().worst().is_none());
+    let db = Db::open(&on(&disk), &path(), TINY_CACHE_BYTES).unwrap();
+    assert!(db.verdict().worst().is_none());
 
-    let reader = base.reader().unwrap();
+    let reader = db.reader().unwrap();
     let error = try_everything(&reader).map(drop).unwrap_err().to_string();
     assert!(error.contains("a page of the database file does not match its checksum"), "{error}");
     assert!(versions(&reader) == right);
@@ -76,9 +76,9 @@ fn a_dead_end_fails_only_its_own_reads() {
 #[test]
 fn an_open_file_is_read_beside_its_writer() {
     let disk = MemoryDisk::new();
-    let base = filled(&disk, CACHE_BYTES);
+    let db = filled(&disk, CACHE_BYTES);
 
     let (reader, backend) = open::beside(&on(&disk), &path(), CACHE_BYTES, Arc::default()).unwrap();
     assert!(backend.bytes_read() < disk.read(&path()).len() as u64 / 4, "a repair reads the whole file");
-    assert!(everything(&reader).1 == everything(&base.reader().unwrap()).1);
+    assert!(everything(&reader).1 == everything(&db.reader().unwrap()).1);
 }

@@ -1,26 +1,26 @@
-//! Files that base must refuse rather than make a fresh start over them.
+//! Files that database file must refuse rather than make a fresh start over them.
 
 use super::*;
 
 fn refusal(disk: &MemoryDisk) -> Error {
-    Base::open(&on(disk), &path(), CACHE_BYTES).unwrap_err()
+    Db::open(&on(disk), &path(), CACHE_BYTES).unwrap_err()
 }
 
 fn is_corrupt(error: &Error) -> bool {
     matches!(error, Error::Corrupt { .. })
 }
 
-/// A file of base, cleanly closed, after `alter` had its database.
+/// A file of the database file, cleanly closed, after `alter` had its database.
 fn altered(alter: impl FnOnce(&redb::WriteTransaction)) -> MemoryDisk {
     let disk = MemoryDisk::new();
-    let base = new_base(&disk);
-    base.flush(&part(1, -1, (2..500).map(|main| put("k", main, vec![2; 500])).collect()), Garbage::Drop).unwrap();
-    transaction::durably(&base.database, |txn| {
+    let db = new_db(&disk);
+    db.flush(&memtable(1, -1, (2..500).map(|main| put("k", main, vec![2; 500])).collect()), Garbage::Drop).unwrap();
+    transaction::durably(&db.database, |txn| {
         alter(txn);
         Ok(())
     })
     .unwrap();
-    drop(base);
+    drop(db);
     disk
 }
 
@@ -33,7 +33,7 @@ fn missing_empty_and_foreign_files_are_refused_and_not_touched() {
         assert!(is_corrupt(&refusal(&disk)));
         assert_eq!(disk.read(&path()), bytes);
     }
-    let error = Base::create(&on(&disk), &path(), CACHE_BYTES).unwrap_err();
+    let error = Db::create(&on(&disk), &path(), CACHE_BYTES).unwrap_err();
     assert!(matches!(error, Error::Io { .. }), "{error}");
 }
 
@@ -75,28 +75,28 @@ fn the_format_before_is_read_and_becomes_this_one() {
     let older = layout::seal(b"format", |out| out.extend(1_u32.to_be_bytes()));
     let disk =
         altered(|txn| drop(txn.open_table(tables::META).unwrap().insert(&b"format"[..], older.as_slice()).unwrap()));
-    let format = |base: &Base| {
-        let txn = base.database.begin_read().unwrap();
+    let format = |db: &Db| {
+        let txn = db.database.begin_read().unwrap();
         let row = txn.open_table(tables::META).unwrap().get(&b"format"[..]).unwrap().unwrap();
         layout::unseal("meta", b"format", row.value()).unwrap().u32().unwrap()
     };
-    let base = reopen(&disk);
-    assert_eq!(format(&base), 1);
-    base.commit(|txn, meta| meta.write(txn.redb).map(|()| (*meta, ()))).unwrap();
-    assert_eq!(format(&base), 3);
-    base.reader().unwrap().verify().unwrap();
+    let db = reopen(&disk);
+    assert_eq!(format(&db), 1);
+    db.commit(|txn, meta| meta.write(txn.redb).map(|()| (*meta, ()))).unwrap();
+    assert_eq!(format(&db), 3);
+    db.reader().unwrap().verify().unwrap();
 }
 
 #[test]
 fn a_lost_row_is_found_by_verify_and_by_the_scrub() {
-    for table in [TableId::Index, TableId::History] {
+    for table in [TableId::Index, TableId::Changes] {
         let disk = altered(|txn| drop(txn.open_table(table.definition()).unwrap().pop_last().unwrap()));
         let error = reopen(&disk).reader().unwrap().verify().unwrap_err();
         assert!(is_corrupt(&error) && error.to_string().contains(table.name()), "{error}");
 
-        let base = reopen(&disk);
-        while base.scrub_step(usize::MAX).is_ok_and(|step| !step.done) {}
-        assert_eq!(base.verdict().worst().unwrap().0, crate::db::file::verdict::Severity::Inconsistent);
+        let db = reopen(&disk);
+        while db.scrub_step(usize::MAX).is_ok_and(|step| !step.done) {}
+        assert_eq!(db.verdict().worst().unwrap().0, crate::db::file::verdict::Severity::Inconsistent);
     }
 }
 
@@ -111,9 +111,9 @@ fn a_flipped_bit_in_a_value_is_found_by_the_read() {
         let mut bytes = whole.clone();
         bytes[place + 250] ^= 8;
         disk.write(&path(), bytes);
-        let base = reopen(&disk);
-        let changes = base.reader().unwrap().changes(Revision(0), Revision(i64::MAX), usize::MAX);
-        base.halt();
+        let db = reopen(&disk);
+        let changes = db.reader().unwrap().changes(Revision(0), Revision(i64::MAX), usize::MAX);
+        db.halt();
         // Some of the offsets are in pages that are not in use any more.
         found += usize::from(changes.is_err_and(|error| is_corrupt(&error)));
     }

@@ -11,10 +11,10 @@ use crate::fs::sim::Prng;
 
 const SMALL_CACHE_BYTES: usize = 32 << 10;
 
-fn new_base_on(disk: &SimFs) -> Base {
+fn new_db_on(disk: &SimFs) -> Db {
     let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
     fs.create_dir(&PathBuf::from("/data")).unwrap();
-    Base::create(&fs, &path(), SMALL_CACHE_BYTES).unwrap()
+    Db::create(&fs, &path(), SMALL_CACHE_BYTES).unwrap()
 }
 
 #[test]
@@ -22,48 +22,48 @@ fn no_false_alarm_among_random_flushes_sweeps_and_rewrites() {
     let (mut scrubs, mut rows, mut between, mut across, mut swept, mut defragmentations) = (0, 0, 0, 0, 0, 0);
     for seed in 0..6 {
         let disk = SimFs::new();
-        let mut base = Arc::new(new_base_on(&disk));
-        base.set_compression(seed % 4 < 2).unwrap();
+        let mut db = Arc::new(new_db_on(&disk));
+        db.set_compression(seed % 4 < 2).unwrap();
         let mut model = Model::new(2000 + seed);
         let mut changed = false;
         for _ in 0..400 {
             match model.rng.below(12) {
                 0 => {
-                    base.flush(&model.part(), Garbage::Drop).unwrap();
+                    db.flush(&model.memtable(), Garbage::Drop).unwrap();
                     (between, changed) = (between + 1, true);
                 }
                 1 => {
-                    let compacted = base.meta().applied.compacted;
-                    swept += base.sweep(compacted, 1 + model.rng.below(50)).unwrap().versions_dropped;
+                    let compacted = db.meta().applied.compacted;
+                    swept += db.sweep(compacted, 1 + model.rng.below(50)).unwrap().versions_dropped;
                     changed = true;
                 }
                 3 if model.rng.below(4) == 0 => {
-                    base.set_compression(!base.reader().unwrap().compression().is_on).unwrap();
-                    if base.meta().compression.has_backlog() {
-                        base.recode(&base.plan_recode().unwrap()).unwrap();
+                    db.set_compression(!db.reader().unwrap().compression().is_on).unwrap();
+                    if db.meta().compression.has_backlog() {
+                        db.recode(&db.plan_recode().unwrap()).unwrap();
                     }
                 }
                 2 if model.rng.below(4) == 0 => {
-                    let mut rewrite = Defragmentation::begin(&base).unwrap();
+                    let mut rewrite = Defragmentation::begin(&db).unwrap();
                     loop {
                         let step = rewrite.step().unwrap();
                         if model.rng.below(3) == 0 {
-                            base.scrub_step(300).unwrap();
+                            db.scrub_step(300).unwrap();
                         }
                         if model.rng.below(8) == 0 {
-                            base.flush(&model.part_kept(), Garbage::Leave).unwrap();
+                            db.flush(&model.memtable_kept(), Garbage::Leave).unwrap();
                         } else if step == DefragmentationStep::CaughtUp {
                             break;
                         }
                     }
                     let mut copy = rewrite.finish().unwrap();
-                    copy.take_name_of(&base).unwrap();
-                    base.refuse_changes();
-                    base = Arc::new(copy);
+                    copy.take_name_of(&db).unwrap();
+                    db.refuse_changes();
+                    db = Arc::new(copy);
                     defragmentations += 1;
                 }
                 _ => {
-                    let did = base.scrub_step(*model.rng.pick(&[1, 300, 20_000])).unwrap();
+                    let did = db.scrub_step(*model.rng.pick(&[1, 300, 20_000])).unwrap();
                     assert_eq!(did.damage, []);
                     rows += did.rows;
                     if did.done {
@@ -74,7 +74,7 @@ fn no_false_alarm_among_random_flushes_sweeps_and_rewrites() {
                 }
             }
         }
-        base.reader().unwrap().verify().unwrap();
+        db.reader().unwrap().verify().unwrap();
     }
     println!("{scrubs} scrubs, {across} of them across changes, {rows} rows");
     println!("{between} flushes, {swept} versions swept, {defragmentations} rewrites");
@@ -91,10 +91,10 @@ enum Verdict {
 }
 
 /// Scrubs; `between` is done between two steps.
-fn scrubbed(base: &Base, mut between: impl FnMut()) -> Verdict {
+fn scrubbed(db: &Db, mut between: impl FnMut()) -> Verdict {
     let mut damage = Vec::new();
     loop {
-        match base.scrub_step(5000) {
+        match db.scrub_step(5000) {
             Ok(did) => {
                 damage.extend(did.damage);
                 if did.done {
@@ -114,11 +114,11 @@ struct Writes(i64);
 impl Writes {
     const FIRST: i64 = 752;
 
-    fn write(&mut self, base: &Base) {
+    fn write(&mut self, db: &Db) {
         let step = self.0;
         self.0 += 1;
         let change = put(&format!("z {step:03}"), Writes::FIRST + step, vec![1; 100]);
-        base.flush(&part(step.cast_unsigned() + 4, -1, vec![change]), Garbage::Drop).unwrap();
+        db.flush(&memtable(step.cast_unsigned() + 4, -1, vec![change]), Garbage::Drop).unwrap();
     }
 }
 
@@ -126,7 +126,7 @@ impl Writes {
 fn readable(disk: &MemoryDisk, rows: &Arc<Vec<Row>>) -> Option<Vec<Option<Vec<u8>>>> {
     let (fs, rows): (Arc<dyn FileSystem>, _) = (on(&disk.copy()), Arc::clone(rows));
     let read = move || {
-        let reader = BaseReader::of_file(&fs, &path(), SMALL_CACHE_BYTES)?;
+        let reader = DbReader::of_file(&fs, &path(), SMALL_CACHE_BYTES)?;
         let mut found: Vec<_> = try_everything(&reader)?.1.into_iter().map(|(_, _, row)| Some(row)).collect();
         for (table, key, _) in rows.iter() {
             let row = reader.open_table(*table)?.get(key.as_slice()).in_table(table.name())?;
@@ -137,19 +137,19 @@ fn readable(disk: &MemoryDisk, rows: &Arc<Vec<Row>>) -> Option<Vec<Option<Vec<u8
     catch_redb_panic(read).ok()?.ok()
 }
 
-fn large_base(disk: &MemoryDisk) -> Base {
-    let base = Base::create(&on(disk), &path(), SMALL_CACHE_BYTES).unwrap();
+fn large_db(disk: &MemoryDisk) -> Db {
+    let db = Db::create(&on(disk), &path(), SMALL_CACHE_BYTES).unwrap();
     for round in 0..3 {
         let first = 2 + 250 * round;
         let value = |n: i64| vec![n.to_be_bytes()[7]; if n % 3 == 0 { 300 } else { 20 }];
         let changes = (first..first + 250).map(|n| put(&format!("key {:04}", (n * 7) % 400), n, value(n)));
-        base.flush(&part(round.cast_unsigned() + 1, -1, changes.collect()), Garbage::Drop).unwrap();
+        db.flush(&memtable(round.cast_unsigned() + 1, -1, changes.collect()), Garbage::Drop).unwrap();
     }
-    base
+    db
 }
 
-fn opened(disk: &MemoryDisk) -> Base {
-    Base::open(&on(disk), &path(), SMALL_CACHE_BYTES).unwrap()
+fn opened(disk: &MemoryDisk) -> Db {
+    Db::open(&on(disk), &path(), SMALL_CACHE_BYTES).unwrap()
 }
 
 /// `.ci/run quick` does without them.
@@ -161,29 +161,29 @@ mod slow {
         let flips = kit::size(400, 3000, 3000);
         let (mut rng, mut kinds) = (Prng::new(11), BTreeMap::<&str, u64>::new());
         let sound = MemoryDisk::new();
-        let base = large_base(&sound);
-        let rows = Arc::new(everything(&base.reader().unwrap()).1);
-        base.halt();
-        drop(base);
+        let db = large_db(&sound);
+        let rows = Arc::new(everything(&db.reader().unwrap()).1);
+        db.halt();
+        drop(db);
         let answers = readable(&sound, &rows).unwrap();
         let image = sound.read(&path());
         let in_use: Vec<usize> =
             (0..image.len()).step_by(512).filter(|at| image[*at..*at + 512].iter().any(|b| *b != 0)).collect();
         // A commit that meets corruption before the scrub does ends in its own way: where writes go, there are none.
         let trial = sound.copy();
-        let base = opened(&trial);
+        let db = opened(&trial);
         let mut writes = Writes(0);
-        (0..100).for_each(|_| writes.write(&base));
+        (0..100).for_each(|_| writes.write(&db));
         let written = trial.touched(&path());
         let (mut changed, mut writes_made) = (0, 0);
         for flip in 0..flips {
             let disk = sound.copy();
             let bit = in_use[rng.below(in_use.len() as u64) as usize] as u64 * 8 + rng.below(512 * 8);
-            let base = Arc::new(opened(&disk));
+            let db = Arc::new(opened(&disk));
             disk.flip_bit(&path(), bit);
             let changes = readable(&disk, &rows).is_none_or(|found| found != answers);
             let writes_go_on = !written.contains(&(bit / 8 / 4096));
-            let of_scrub = Arc::clone(&base);
+            let of_scrub = Arc::clone(&db);
             let verdict = catch_redb_panic(move || {
                 let mut writes = Writes(0);
                 (
@@ -209,7 +209,7 @@ mod slow {
             };
             *kinds.entry(kind).or_default() += 1;
             changed += u64::from(changes);
-            base.leak_database();
+            db.leak_database();
             assert!(!changes || kind != "nothing", "flip {flip}, bit {bit} is passed over");
         }
         println!("{flips} flips, {changed} change what is read, {writes_made} writes meanwhile, found by {kinds:?}");

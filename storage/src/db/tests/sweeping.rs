@@ -8,7 +8,7 @@ const PART: i64 = 1000;
 /// Writes `live` keys and sweeps; then overwrites keys `superseded` times, all over the key space, and sweeps again.
 /// Answers what that second sweep did.
 fn sweep_after(disk: &MemoryDisk, live: i64, superseded: i64) -> SweepReport {
-    let base = new_base(disk);
+    let db = new_db(disk);
     let key = |number: i64| format!("key/{number:09}");
     let (mut position, mut revision) = (0, 1);
     let mut write = |compacted: i64, numbers: &mut dyn Iterator<Item = i64>| {
@@ -19,7 +19,7 @@ fn sweep_after(disk: &MemoryDisk, live: i64, superseded: i64) -> SweepReport {
             })
             .collect();
         position += 1;
-        base.flush(&part(position, compacted, changes), Garbage::Drop).unwrap();
+        db.flush(&memtable(position, compacted, changes), Garbage::Drop).unwrap();
         revision
     };
     let mut newest = 1;
@@ -29,7 +29,7 @@ fn sweep_after(disk: &MemoryDisk, live: i64, superseded: i64) -> SweepReport {
     let all = |compacted: i64| {
         let mut sum = SweepReport::default();
         while !sum.done {
-            let step = base.sweep(Revision(compacted), 700).unwrap();
+            let step = db.sweep(Revision(compacted), 700).unwrap();
             sum.rows_visited += step.rows_visited;
             sum.versions_dropped += step.versions_dropped;
             sum.done = step.done;
@@ -62,26 +62,26 @@ fn a_sweep_visits_what_changed_however_many_keys_there_are() {
 #[test]
 fn a_sweep_that_has_got_there_left_nothing_behind() {
     for rows_max in 1..8 {
-        let base = new_base(&MemoryDisk::new());
-        base.flush(&part(1, -1, (2..8).map(|main| put("k", main, "v")).collect()), Garbage::Drop).unwrap();
-        while base.swept() < Revision(7) {
-            base.sweep(Revision(7), rows_max).unwrap();
+        let db = new_db(&MemoryDisk::new());
+        db.flush(&memtable(1, -1, (2..8).map(|main| put("k", main, "v")).collect()), Garbage::Drop).unwrap();
+        while db.swept() < Revision(7) {
+            db.sweep(Revision(7), rows_max).unwrap();
         }
-        let left: Vec<i64> = versions(&base.reader().unwrap()).into_iter().map(|(_, at)| at.main.0).collect();
+        let left: Vec<i64> = versions(&db.reader().unwrap()).into_iter().map(|(_, at)| at.main.0).collect();
         assert_eq!(left, [7], "{rows_max} rows a step");
     }
 }
 
 #[test]
 fn a_step_visits_as_many_rows_as_it_may_and_the_rest_of_a_revision() {
-    let base = new_base(&MemoryDisk::new());
+    let db = new_db(&MemoryDisk::new());
     let change = |main, sub| Change {
         at: RevisionPair { main: Revision(main), sub },
         ..put(&format!("{main}/{sub}"), main, "v")
     };
     let changes = (2..8).flat_map(|main| (0..3).map(move |sub| change(main, sub))).collect();
-    base.flush(&part(1, -1, changes), Garbage::Drop).unwrap();
-    let visited: Vec<u64> = (0..4).map(|_| base.sweep(Revision(7), 4).unwrap().rows_visited).collect();
+    db.flush(&memtable(1, -1, changes), Garbage::Drop).unwrap();
+    let visited: Vec<u64> = (0..4).map(|_| db.sweep(Revision(7), 4).unwrap().rows_visited).collect();
     // Two revisions, two, and the last two: that of the compacted revision is not left alone, and visited again each
     // time.
     assert_eq!(visited, [6, 6, 6, 3]);

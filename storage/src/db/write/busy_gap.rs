@@ -3,13 +3,13 @@
 use super::sweep::{self, Advanced};
 use crate::db::read::old_versions::VersionSummary;
 use crate::db::schema::meta::Meta;
-use crate::db::{Base, KeptHistory};
+use crate::db::{Db, KeptHistory};
 use crate::model::error::Error;
 use crate::model::history::{HistoryGap, OldVersions, OldestRetained};
 use crate::model::request::KeyRange;
 use crate::model::types::{Revision, RevisionPair};
 
-impl Base {
+impl Db {
     /// Moves the beginning of the kept history of `range` towards `target`, by about `rows_max` changes, and returns
     /// it. `target` must be compacted and flushed. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn widen_busy_gap(

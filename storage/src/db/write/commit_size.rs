@@ -1,6 +1,6 @@
 //! The size of one commit of a relocation or a copy.
 
-/// Bytes of keys and rows per commit: enough to amortise the commit, few enough not to delay a log sync for long.
+/// Bytes of keys and rows per commit: enough to amortise the commit, few enough not to delay a WAL sync for long.
 const COMMIT_BYTES_MAX: usize = 4 << 20;
 /// Less than this is not worth a commit.
 const COMMIT_BYTES_MIN: usize = 1 << 10;

@@ -9,17 +9,17 @@
 
 use std::ops::Bound;
 
+use super::change_rows::{self, Page};
 use super::encoded_value::EncodedValue;
-use super::history_rows::{self, Page};
 use super::sweep;
 use crate::db::read::decoding::CHAIN_MAX;
 use crate::db::read::history_count::{CountedStretch, KeptHistoryCounter, Replaced};
 use crate::db::schema::layout::{self, Row};
 use crate::db::schema::meta::Meta;
 use crate::db::schema::tables::TableId;
-use crate::db::schema::transaction::{BaseTxn, Rows};
+use crate::db::schema::transaction::{DbTxn, Rows};
 use crate::db::usage::worst_sweep_bytes;
-use crate::db::{Base, BaseReader, IndexValue, SweepReport, Version};
+use crate::db::{Db, DbReader, IndexValue, SweepReport, Version};
 use crate::model::error::Error;
 use crate::model::history::OldestRetained;
 use crate::model::types::{Revision, RevisionPair};
@@ -44,7 +44,7 @@ pub(crate) struct Deltas {
     ending_no_row: Vec<RevisionPair>,
 }
 
-impl Base {
+impl Db {
     /// Writes the planned deltas and runs a step of the sweep, in one durable commit. Errors, all fatal: `Io`,
     /// `Corrupt`.
     pub(crate) fn sweep_with_deltas(
@@ -57,7 +57,7 @@ impl Base {
         let early_end = deltas.early_end();
         let moves = self.plan_moves(deltas.worst_bytes, std::mem::take(&mut deltas.ending_no_row))?;
 
-        let report = self.commit_with_tally(|txn, before, _| {
+        let report = self.commit_with_kept_size(|txn, before, _| {
             let meta = deltas.write(txn, before)?;
             let (after, report) = sweep::step(txn, &meta, early_end.unwrap_or(compacted), rows_max, &moves)?;
             Ok((after, counted, report))
@@ -111,14 +111,14 @@ impl Deltas {
     }
 
     /// Writes the rows. No commit may lie between the plan and this. Returns the new `meta`, which is not written yet.
-    fn write(&self, txn: &BaseTxn<'_>, before: &Meta) -> Result<Meta, Error> {
+    fn write(&self, txn: &DbTxn<'_>, before: &Meta) -> Result<Meta, Error> {
         let mut meta = *before;
-        let mut history = Rows::open(txn, TableId::History, &before.sums)?;
+        let mut changes = Rows::open(txn, TableId::Changes, &before.sums)?;
         for (at, rows) in &self.rows {
-            history.remove_version(*at)?;
-            rows.iter().try_for_each(|(key, row)| history.put(key, row))?;
+            changes.remove_version(*at)?;
+            rows.iter().try_for_each(|(key, row)| changes.put(key, row))?;
         }
-        history.close(&mut meta.sums);
+        changes.close(&mut meta.sums);
         meta.compression.deltas_upto = self.reached;
         Ok(meta)
     }
@@ -126,7 +126,7 @@ impl Deltas {
     /// Visits the changes behind `reached`, in whole revisions. That revision itself is only counted.
     fn walk(
         &mut self,
-        base: &BaseReader,
+        db: &DbReader,
         oldest_by_key: &OldestRetained,
         upto: Revision,
         changes_max: usize,
@@ -138,7 +138,7 @@ impl Deltas {
         let mut changes = 0;
         let mut failure = None;
 
-        let is_done = base.each_in_order(window, false, &mut |at, key| {
+        let is_done = db.each_in_order(window, false, &mut |at, key| {
             if at.main > self.reached && (changes >= changes_max || self.read_bytes >= STEP_BYTES) {
                 return false;
             }
@@ -152,14 +152,14 @@ impl Deltas {
                 self.reached = at.main;
                 self.read_bytes += key.len() as u64;
                 if at.main > oldest_by_key.of(key) {
-                    replaced = self.add(base, key, at);
+                    replaced = self.add(db, key, at);
                 }
             }
             // The versions of a corrupt row stay whole, and the scrub reports it.
             if matches!(replaced, Err(Error::Corrupt { .. })) {
                 replaced = Ok(Replaced::Unknown);
             }
-            failure = replaced.and_then(|replaced| counter.add(base, oldest_by_key, key, at, replaced)).err();
+            failure = replaced.and_then(|replaced| counter.add(db, oldest_by_key, key, at, replaced)).err();
             failure.is_none()
         })?;
         failure.map_or(Ok(()), Err)?;
@@ -176,8 +176,8 @@ impl Deltas {
 
     /// Adds the delta of the version that the change at `next` replaced, if it is worth one. The returned length is
     /// that of its value from this step on.
-    fn add(&mut self, base: &BaseReader, key: &[u8], next: RevisionPair) -> Result<Replaced, Error> {
-        let Some(((_, change), previous)) = base.get_with_previous(key, next)? else { return Ok(Replaced::Unknown) };
+    fn add(&mut self, db: &DbReader, key: &[u8], next: RevisionPair) -> Result<Replaced, Error> {
+        let Some(((_, change), previous)) = db.get_with_previous(key, next)? else { return Ok(Replaced::Unknown) };
         if matches!(change, Version::Put { version, .. } if version == 1 || !layout::begins_row(&change)) {
             self.ending_no_row.push(next);
         }
@@ -190,7 +190,7 @@ impl Deltas {
         let (len, encoding) = match (replaced, &change) {
             (IndexValue::Inline(value), Version::Tombstone) => return Ok(Replaced::Deleted(value.len() as u64)),
             (IndexValue::Inline(value), Version::Put { .. }) => return Ok(Replaced::Value(value.len() as u64)),
-            (IndexValue::History(len), _) => (len, base.encoding_at(at)),
+            (IndexValue::InChanges(len), _) => (len, db.encoding_at(at)),
         };
         // A value that cannot be read stays as it is: the scrub reports it.
         let Ok(encoding) = encoding else { return Ok(Replaced::Unknown) };
@@ -198,7 +198,7 @@ impl Deltas {
         let stored_len = encoding.map_or(len, |encoding| encoding.steps_len);
         let next_len = match change {
             Version::Tombstone => return Ok(Replaced::Deleted(stored_len)),
-            Version::Put { version: next, value: IndexValue::History(len), .. } if next - 1 == version => len,
+            Version::Put { version: next, value: IndexValue::InChanges(len), .. } if next - 1 == version => len,
             Version::Put { .. } => return Ok(Replaced::Value(stored_len)),
         };
 
@@ -209,14 +209,14 @@ impl Deltas {
         }
 
         self.read_bytes += len + next_len;
-        let (Ok(value), Ok(next_value)) = (base.value(at), base.value(next)) else { return Ok(Replaced::Unknown) };
+        let (Ok(value), Ok(next_value)) = (db.value(at), db.value(next)) else { return Ok(Replaced::Unknown) };
         let replaced_len = usize::try_from(stored_len).unwrap_or(value.len());
         let Some(delta) = EncodedValue::delta(&value, replaced_len, next, &next_value) else {
             return Ok(Replaced::Value(stored_len));
         };
         let mut rows = Vec::new();
         let mut page = Page::EMPTY;
-        history_rows::push_encoded(at, key, &delta, &mut page, &mut rows);
+        change_rows::push_encoded(at, key, &delta, &mut page, &mut rows);
         self.rows.push((at, rows));
         Ok(Replaced::Value(delta.encoding.steps_len))
     }

@@ -1,7 +1,7 @@
 //! Decides which versions of a key a flush drops. The rule is that of the sweep; `sweep.rs` has an example.
 //!
 //! A flush changes the key's row of `index` anyway, so compacting the key at the same time is cheap. A version that was
-//! compacted while it was still in the memtable never reaches base.
+//! compacted while it was still in the memtable never reaches the database file.
 
 use redb::ReadableTable;
 
@@ -20,7 +20,7 @@ pub(super) struct DropPlan {
     pub(super) write: Vec<VersionSummary>,
     /// Versions of the memtable that are not written.
     pub(super) skip: Vec<VersionSummary>,
-    /// Versions to remove from base.
+    /// Versions to remove from the database file.
     pub(super) remove: Vec<VersionSummary>,
 }
 
@@ -30,22 +30,22 @@ impl DropPlan {
     /// A version below `compacted` is dropped if it is a tombstone, or if the key has a newer version at or below
     /// `compacted`. The newest such version is the *visible* one, which a read at `compacted` sees.
     ///
-    /// A flush may know only some of the versions in base. It then keeps a visible tombstone, because an older put would
-    /// otherwise reappear. A key with rows in `kept_index` is left to the sweep, because their values may be deltas from
-    /// the versions that would go. Errors: those of `has_kept_rows`.
+    /// A flush may know only some of the versions in the database file. It then keeps a visible tombstone, because an
+    /// older put would otherwise reappear. A key with rows in `kept_index` is left to the sweep, because their values
+    /// may be deltas from the versions that would go. Errors: those of `has_kept_rows`.
     pub(super) fn new(
         in_memtable: &[VersionSummary],
-        in_base: &KeyVersions,
+        in_db: &KeyVersions,
         compacted: Revision,
         has_kept_rows: impl FnOnce() -> Result<bool, Error>,
     ) -> Result<DropPlan, Error> {
         let visible_in_memtable = in_memtable.iter().rev().find(|version| version.at.main <= compacted);
         let dropping_nothing = || DropPlan { write: in_memtable.to_vec(), ..DropPlan::default() };
-        let Some(visible) = visible_in_memtable.or(in_base.visible.as_ref()).copied() else {
+        let Some(visible) = visible_in_memtable.or(in_db.visible.as_ref()).copied() else {
             return Ok(dropping_nothing());
         };
 
-        let drops_visible = visible.tombstone && visible.at.main < compacted && in_base.is_complete;
+        let drops_visible = visible.tombstone && visible.at.main < compacted && in_db.is_complete;
         let is_garbage = |version: &VersionSummary| {
             let is_replaced = version.at < visible.at && version.at.main < compacted;
             is_replaced || (version.at == visible.at && drops_visible)
@@ -59,7 +59,7 @@ impl DropPlan {
                 plan.write.push(*version);
             }
         }
-        plan.remove.extend(in_base.visible.iter().chain(&in_base.older).filter(|version| is_garbage(version)));
+        plan.remove.extend(in_db.visible.iter().chain(&in_db.older).filter(|version| is_garbage(version)));
 
         if (drops_visible || !plan.remove.is_empty()) && has_kept_rows()? {
             return Ok(dropping_nothing());
@@ -68,7 +68,7 @@ impl DropPlan {
     }
 }
 
-/// The versions of a key in base that matter to a flush.
+/// The versions of a key in the database file that matter to a flush.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct KeyVersions {
     /// The newest version of all.

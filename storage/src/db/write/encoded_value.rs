@@ -2,7 +2,7 @@
 
 use crate::db::codec::{self, Context};
 use crate::db::schema::layout::{self, Encoding};
-use crate::memtable::PartData;
+use crate::memtable::MemtableData;
 use crate::model::change::{Change, ChangeKind};
 use crate::model::types::RevisionPair;
 
@@ -10,7 +10,7 @@ use crate::model::types::RevisionPair;
 const SAVED_SHARE: usize = 8;
 const HEAD_BYTES: usize = 16;
 
-/// A value as steps, for `history_rows::push_encoded`.
+/// A value as steps, for `change_rows::push_encoded`.
 #[derive(Debug)]
 pub(crate) struct EncodedValue {
     pub(crate) encoding: Encoding,
@@ -32,9 +32,12 @@ impl CompressedValues {
         self.0.push((change.at, value));
     }
 
-    pub(super) fn into_values(self, part: &PartData) -> impl Iterator<Item = Option<EncodedValue>> + use<> {
+    pub(super) fn into_values(self, memtable: &MemtableData) -> impl Iterator<Item = Option<EncodedValue>> + use<> {
         let revision_pairs = self.0.iter().map(|(at, _)| *at);
-        assert!(revision_pairs.eq(part.changes.iter().map(|change| change.at)), "the values are those of another part");
+        assert!(
+            revision_pairs.eq(memtable.changes.iter().map(|change| change.at)),
+            "the values are those of another memtable"
+        );
         self.0.into_iter().map(|(_, value)| value)
     }
 }

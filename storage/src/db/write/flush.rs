@@ -1,22 +1,22 @@
 //! A flush: writes a frozen memtable to the tables, in one redb transaction.
 //!
-//! Each change becomes an entry in its key's row of `index`, and a row of `history`. The small tables follow, and last
+//! Each change becomes an entry in its key's row of `index`, and a row of `changes`. The small tables follow, and last
 //! `meta`, with the WAL position that the memtable reaches. A crash before the commit leaves none of this, and the next
 //! start replays the WAL.
 //!
 //! A flush also compacts the keys that it writes (`drop_plan.rs`). The sweep compacts all other keys.
 //!
 //! redb writes each changed page once per commit. So larger memtables, and a cache that fits all dirty pages, write
-//! less per put. Old versions are scattered in `history`, so a dropped version often costs a page of its own.
+//! less per put. Old versions are scattered in `changes`, so a dropped version often costs a page of its own.
 //! `benches/README.md` has the bytes written, in the row `written-2m`.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::change_rows::Page;
 use super::drop_plan::{DropPlan, KeyVersions};
 use super::encoded_value::CompressedValues;
-use super::history_rows::Page;
 use super::{index_rows, value_form};
 use crate::db::read::old_versions::VersionSummary;
 use crate::db::schema::kept_index::IndexTables;
@@ -25,22 +25,23 @@ use crate::db::schema::meta::Meta;
 use crate::db::schema::row_count::RowCount;
 use crate::db::schema::small_tables;
 use crate::db::schema::tables::TableId;
-use crate::db::schema::transaction::{BaseTxn, Rows};
+use crate::db::schema::transaction::{DbTxn, Rows};
 use crate::db::{Feature, FlushReport, KeptHistory, Totals};
-use crate::memtable::PartData;
+use crate::memtable::MemtableData;
 use crate::memtable::rows::{RAISE_WRITER, RAISED};
 use crate::model::change::Change;
 use crate::model::error::Error;
 use crate::model::history::OldestRetained;
 use crate::model::types::{Revision, RevisionPair};
 
-/// The old versions that a flush may remove from base, per change in the memtable. The limit keeps the flush within its
-/// reserved space. Each put supersedes one version, so flushes alone keep up; the sweep clears any backlog.
+/// The old versions that a flush may remove from the database file, per change in the memtable. The limit keeps the
+/// flush within its reserved space. Each put supersedes one version, so flushes alone keep up; the sweep clears any
+/// backlog.
 const DROPS_PER_CHANGE: usize = 1;
 /// The old versions that any flush may remove in addition.
 const DROPS_MIN: usize = 1024;
 
-/// The bytes of rows in one append to `history`. They are in memory twice, and redb's own write batch is larger.
+/// The bytes of rows in one append to `changes`. They are in memory twice, and redb's own write batch is larger.
 const APPEND_BYTES: usize = 512 << 10;
 
 /// The rows of `index` that wait in memory to be inserted together.
@@ -56,7 +57,7 @@ pub(crate) enum Garbage {
     Leave,
 }
 
-/// Whether a flush leaves large values in the WAL, or copies them into `history`.
+/// Whether a flush leaves large values in the WAL, or copies them into `changes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LargeValues {
     Leave,
@@ -65,43 +66,43 @@ pub(crate) enum LargeValues {
 
 /// Writes a memtable without committing. Returns the new `meta`.
 pub(crate) fn write(
-    txn: &BaseTxn<'_>,
+    txn: &DbTxn<'_>,
     before: &Meta,
-    part: &PartData,
+    memtable: &MemtableData,
     garbage: Garbage,
     values: LargeValues,
     precompressed: Option<CompressedValues>,
 ) -> Result<(Meta, FlushReport), Error> {
-    assert_continues(before, part);
-    let mut meta = Meta { applied: part.applied, ..*before };
-    if let Some(row) = part.writers.get(&RAISE_WRITER) {
+    assert_continues(before, memtable);
+    let mut meta = Meta { applied: memtable.applied, ..*before };
+    if let Some(row) = memtable.writers.get(&RAISE_WRITER) {
         meta.features = meta.features.with(Feature::PendingRaise, *row != RAISED);
     }
 
-    let kept = KeptHistory::store_part(txn.redb, before, part)?;
+    let kept = KeptHistory::store_memtable(txn.redb, before, memtable)?;
     let oldest_retained = match (garbage, &kept) {
         (Garbage::Leave, _) => OldestRetained::even(RETAIN_ALL),
-        (Garbage::Drop, None) => OldestRetained::even(part.applied.compacted),
-        (Garbage::Drop, Some(kept)) => kept.oldest_retained_by_key(part.applied.compacted),
+        (Garbage::Drop, None) => OldestRetained::even(memtable.applied.compacted),
+        (Garbage::Drop, Some(kept)) => kept.oldest_retained_by_key(memtable.applied.compacted),
     };
 
-    let (dropped, report) = write_index(txn, &mut meta, part, &oldest_retained)?;
+    let (dropped, report) = write_index(txn, &mut meta, memtable, &oldest_retained)?;
 
     failpoint!(FlushHistory, Err);
-    write_history(txn, &mut meta, part, values, precompressed, dropped)?;
+    write_change_rows(txn, &mut meta, memtable, values, precompressed, dropped)?;
 
     failpoint!(FlushSmall, Err);
-    small_tables::write(txn, &mut meta.sums, part, kept.map(|kept| kept.oldest_retained))?;
+    small_tables::write(txn, &mut meta.sums, memtable, kept.map(|kept| kept.oldest_retained))?;
 
     failpoint!(FlushMeta, Err);
     meta.write(txn.redb)?;
     Ok((meta, report))
 }
 
-/// The versions that `write_index` has dropped, and that `history` must therefore lack too.
+/// The versions that `write_index` has dropped, and that `changes` must therefore lack too.
 #[derive(Default)]
 struct DroppedVersions {
-    /// Versions that were in base.
+    /// Versions that were in the database file.
     removed: Vec<RevisionPair>,
     /// Versions of the memtable, which are never written.
     skipped: Vec<RevisionPair>,
@@ -109,9 +110,9 @@ struct DroppedVersions {
 
 /// Writes the memtable to `index`, in key order, and compacts each key at its revision in `oldest_retained`.
 fn write_index(
-    txn: &BaseTxn<'_>,
+    txn: &DbTxn<'_>,
     meta: &mut Meta,
-    part: &PartData,
+    memtable: &MemtableData,
     oldest_retained: &OldestRetained,
 ) -> Result<(DroppedVersions, FlushReport), Error> {
     let mut writer = IndexWriter {
@@ -119,13 +120,13 @@ fn write_index(
         full_rows: Vec::new(),
         totals: meta.totals,
         living: RowCount::default(),
-        drops_left: drops_max(part),
+        drops_left: drops_max(memtable),
         dropped: DroppedVersions::default(),
         report: FlushReport::default(),
     };
 
-    for (key, changes) in &part.keys {
-        writer.write_key(key, changes, oldest_retained.of(key).min(part.applied.compacted))?;
+    for (key, changes) in &memtable.keys {
+        writer.write_key(key, changes, oldest_retained.of(key).min(memtable.applied.compacted))?;
     }
 
     let IndexWriter { mut index, full_rows, totals, living, dropped, report, .. } = writer;
@@ -136,41 +137,41 @@ fn write_index(
     Ok((dropped, report))
 }
 
-/// Removes the dropped versions from `history`, and appends the memtable's changes in revision order.
-fn write_history(
-    txn: &BaseTxn<'_>,
+/// Removes the dropped versions from `changes`, and appends the memtable's changes in revision order.
+fn write_change_rows(
+    txn: &DbTxn<'_>,
     meta: &mut Meta,
-    part: &PartData,
+    memtable: &MemtableData,
     values: LargeValues,
     precompressed: Option<CompressedValues>,
     mut dropped: DroppedVersions,
 ) -> Result<(), Error> {
-    let mut history = Rows::open(txn, TableId::History, &meta.sums)?;
+    let mut changes = Rows::open(txn, TableId::Changes, &meta.sums)?;
     dropped.removed.sort_unstable();
     dropped.skipped.sort_unstable();
 
     // In ascending order, because neighbours share pages.
     for at in dropped.removed {
-        history.remove_version(at)?;
+        changes.remove_version(at)?;
     }
 
-    let mut page = Page::last_of(&history.table)?;
+    let mut page = Page::last_of(&changes.table)?;
     let mut rows = Vec::new();
     let mut bytes = 0;
-    for pending in value_form::pending_changes(part, values, precompressed) {
+    for pending in value_form::pending_changes(memtable, values, precompressed) {
         let is_skipped = dropped.skipped.binary_search(&pending.change.at).is_ok();
         if !is_skipped {
             bytes += pending.push_rows(txn, meta, &mut page, &mut rows);
         }
         if bytes >= APPEND_BYTES && page.is_settled() {
-            history.append(&rows)?;
+            changes.append(&rows)?;
             rows.clear();
             bytes = 0;
         }
     }
 
-    history.append(&rows)?;
-    history.close(&mut meta.sums);
+    changes.append(&rows)?;
+    changes.close(&mut meta.sums);
     Ok(())
 }
 
@@ -182,7 +183,7 @@ struct IndexWriter<'t> {
     totals: Totals,
     /// The space reserved for deleting the keys that were created, less that for the keys that were deleted.
     living: RowCount,
-    /// How many more versions this flush may remove from base.
+    /// How many more versions this flush may remove from the database file.
     drops_left: usize,
     dropped: DroppedVersions,
     report: FlushReport,
@@ -192,19 +193,19 @@ impl IndexWriter<'_> {
     /// Adds the `changes` of a key to its rows, and drops what a compaction at `compacted` deletes.
     fn write_key(&mut self, key: &Bytes, changes: &[Arc<Change>], compacted: Revision) -> Result<(), Error> {
         let prefix = layout::key_prefix(key);
-        let in_base = KeyVersions::find(&self.index.present.table, &prefix, compacted, self.drops_left)?;
+        let in_db = KeyVersions::find(&self.index.present.table, &prefix, compacted, self.drops_left)?;
         let in_memtable: Vec<VersionSummary> = changes.iter().map(|change| VersionSummary::of(change)).collect();
-        let plan = DropPlan::new(&in_memtable, &in_base, compacted, || self.index.has_kept_rows(&prefix))?;
+        let plan = DropPlan::new(&in_memtable, &in_db, compacted, || self.index.has_kept_rows(&prefix))?;
 
         let newest = in_memtable.last().copied();
-        self.count_bytes(key, in_base.newest, newest, &plan);
-        self.count_living_key(&prefix, in_base.newest, newest);
+        self.count_bytes(key, in_db.newest, newest, &plan);
+        self.count_living_key(&prefix, in_db.newest, newest);
 
         let mut gone: Vec<RevisionPair> = plan.remove.iter().map(|version| version.at).collect();
         gone.sort_unstable();
         let stays = |change: &&Arc<Change>| plan.write.binary_search_by_key(&change.at, |version| version.at).is_ok();
         let added = changes.iter().filter(stays).map(|change| layout::version_at(change));
-        index_rows::change(&mut self.index.present, &prefix, in_base.rows, &gone, added, &mut self.full_rows)?;
+        index_rows::change(&mut self.index.present, &prefix, in_db.rows, &gone, added, &mut self.full_rows)?;
         if self.full_rows.len() >= small!(FULL_ROWS_MAX, 20) {
             self.index.present.insert_sorted(&std::mem::take(&mut self.full_rows))?;
         }
@@ -254,29 +255,34 @@ impl IndexWriter<'_> {
     }
 }
 
-/// A flush into a copy of base: writes all versions of a memtable, but no small tables. `history` has the versions'
-/// rows of that table, taken from the original.
-pub(crate) fn write_changes(txn: &BaseTxn<'_>, before: &Meta, part: &PartData, history: &[Row]) -> Result<Meta, Error> {
-    assert_continues(before, part);
-    let mut meta = Meta { applied: part.applied, ..*before };
+/// A flush into a copy of the database file: writes all versions of a memtable, but no small tables. `changes` has the
+/// versions' rows of that table, taken from the original.
+pub(crate) fn write_changes(
+    txn: &DbTxn<'_>,
+    before: &Meta,
+    memtable: &MemtableData,
+    changes: &[Row],
+) -> Result<Meta, Error> {
+    assert_continues(before, memtable);
+    let mut meta = Meta { applied: memtable.applied, ..*before };
 
-    write_index(txn, &mut meta, part, &OldestRetained::even(RETAIN_ALL))?;
+    write_index(txn, &mut meta, memtable, &OldestRetained::even(RETAIN_ALL))?;
 
-    let mut table = Rows::open(txn, TableId::History, &meta.sums)?;
-    table.append(history)?;
+    let mut table = Rows::open(txn, TableId::Changes, &meta.sums)?;
+    table.append(changes)?;
     table.close(&mut meta.sums);
     Ok(meta)
 }
 
-/// The most versions that the flush of this memtable removes from base.
-pub(super) fn drops_max(part: &PartData) -> usize {
-    small!(DROPS_PER_CHANGE * part.changes.len() + DROPS_MIN, 1)
+/// The most versions that the flush of this memtable removes from the database file.
+pub(super) fn drops_max(memtable: &MemtableData) -> usize {
+    small!(DROPS_PER_CHANGE * memtable.changes.len() + DROPS_MIN, 1)
 }
 
-/// Asserts that the memtable is newer than base, and lists each change both by key and in revision order.
-fn assert_continues(before: &Meta, part: &PartData) {
+/// Asserts that the memtable is newer than the database file, and lists each change both by key and in revision order.
+fn assert_continues(before: &Meta, memtable: &MemtableData) {
     let old = &before.applied;
-    let new = &part.applied;
+    let new = &memtable.applied;
     assert!(
         new.position >= old.position,
         "the memtable ends at WAL position {}, but base is already at {}",
@@ -284,7 +290,7 @@ fn assert_continues(before: &Meta, part: &PartData) {
         old.position
     );
     assert!(new.compacted >= old.compacted, "the memtable has a lower compacted revision than base");
-    if let Some(first) = part.changes.first() {
+    if let Some(first) = memtable.changes.first() {
         assert!(
             first.at.main > old.revision,
             "the memtable begins at revision {}, but base is already at {}",
@@ -293,6 +299,6 @@ fn assert_continues(before: &Meta, part: &PartData) {
         );
     }
 
-    let by_key: usize = part.keys.values().map(|changes| changes.len()).sum();
-    assert_eq!(by_key, part.changes.len(), "the memtable lists each change both by key and in revision order");
+    let by_key: usize = memtable.keys.values().map(|changes| changes.len()).sum();
+    assert_eq!(by_key, memtable.changes.len(), "the memtable lists each change both by key and in revision order");
 }

@@ -11,8 +11,8 @@ use crate::db::schema::tables::TableId;
 use crate::db::schema::{access_rows, layout, small_tables};
 use crate::db::usage::{PAGE_BYTES, scattered_bytes};
 use crate::db::write::flush::{Garbage, drops_max};
-use crate::db::{Base, BaseReader};
-use crate::memtable::{PartData, cost};
+use crate::db::{Db, DbReader};
+use crate::memtable::{MemtableData, cost};
 use crate::model::error::Error;
 
 /// The least bytes of rows in a leaf. redb merges a leaf that is less than a third full.
@@ -22,46 +22,46 @@ const ROW_BYTES: u64 = 8;
 
 /// The most disk space that flushing this memtable needs: the scattered rows, plus twice the data, because split pages
 /// are half full.
-pub(crate) fn worst_flush_bytes(part: &PartData, garbage: Garbage, in_use: u64) -> u64 {
-    bytes_with_leaves(part, scattered_rows_max(part, garbage), in_use)
+pub(crate) fn worst_flush_bytes(memtable: &MemtableData, garbage: Garbage, in_use: u64) -> u64 {
+    bytes_with_leaves(memtable, scattered_rows_max(memtable, garbage), in_use)
 }
 
 /// Like `worst_flush_bytes`, for a flush that changes at most `leaves` leaf pages.
-fn bytes_with_leaves(part: &PartData, leaves: usize, in_use: u64) -> u64 {
-    let data = part.changes.iter().map(|change| cost::change_bytes(change)).sum::<u64>().max(part.page_bytes);
-    scattered_bytes(leaves, in_use) + 2 * (data + part.access.as_deref().map_or(0, access_rows::bytes))
+fn bytes_with_leaves(memtable: &MemtableData, leaves: usize, in_use: u64) -> u64 {
+    let data = memtable.changes.iter().map(|change| cost::change_bytes(change)).sum::<u64>().max(memtable.page_bytes);
+    scattered_bytes(leaves, in_use) + 2 * (data + memtable.access.as_deref().map_or(0, access_rows::bytes))
 }
 
-/// The most rows that flushing this memtable touches, apart from appends to `history`. Each may be on a different page.
+/// The most rows that flushing this memtable touches, apart from appends to `changes`. Each may be on a different page.
 /// In `index` each key counts once, because its versions are adjacent. A dropped version counts twice: it can be
-/// anywhere in `history` and shares its first and last page with other rows.
-fn scattered_rows_max(part: &PartData, garbage: Garbage) -> usize {
-    let drops = if garbage == Garbage::Drop { drops_max(part) } else { 0 };
-    part.keys.len() + 2 * drops + part.leases.len() + part.lease_keys.len() + mark_pages_max(part)
+/// anywhere in `changes` and shares its first and last page with other rows.
+fn scattered_rows_max(memtable: &MemtableData, garbage: Garbage) -> usize {
+    let drops = if garbage == Garbage::Drop { drops_max(memtable) } else { 0 };
+    memtable.keys.len() + 2 * drops + memtable.leases.len() + memtable.lease_keys.len() + mark_pages_max(memtable)
 }
 
 /// The most pages of `marks` that a flush changes. Marks are sorted by time, added at one end and removed at the other.
-fn mark_pages_max(part: &PartData) -> usize {
-    2 + (part.marks.len() + small_tables::marks_removed_max(part)) / small_tables::MARKS_PER_PAGE
+fn mark_pages_max(memtable: &MemtableData) -> usize {
+    2 + (memtable.marks.len() + small_tables::marks_removed_max(memtable)) / small_tables::MARKS_PER_PAGE
 }
 
-impl Base {
+impl Db {
     /// The most disk space that flushing this memtable needs if it drops no version. Reads nothing.
-    pub(crate) fn worst_flush_bytes(&self, part: &PartData) -> u64 {
-        worst_flush_bytes(part, Garbage::Leave, self.size_bytes())
+    pub(crate) fn worst_flush_bytes(&self, memtable: &MemtableData) -> u64 {
+        worst_flush_bytes(memtable, Garbage::Leave, self.size_bytes())
     }
 
     /// The same, after looking up each key of the memtable. Errors: `Io`, `Corrupt`.
-    pub(crate) fn measured_flush_bytes(&self, part: &PartData) -> Result<u64, Error> {
+    pub(crate) fn measured_flush_bytes(&self, memtable: &MemtableData) -> Result<u64, Error> {
         let reader = self.reader()?;
-        let keys = part.keys.keys().map(|key| layout::key_prefix(key));
-        let leases = part.leases.keys().map(|id| id.0.to_be_bytes().to_vec());
-        let lease_keys = part.lease_keys.keys().map(|(id, key)| [id.0.to_be_bytes().as_slice(), key].concat());
+        let keys = memtable.keys.keys().map(|key| layout::key_prefix(key));
+        let leases = memtable.leases.keys().map(|id| id.0.to_be_bytes().to_vec());
+        let lease_keys = memtable.lease_keys.keys().map(|(id, key)| [id.0.to_be_bytes().as_slice(), key].concat());
 
         let leaves = reader.leaves_max(TableId::Index, keys)?
             + reader.leaves_max(TableId::Leases, leases)?
             + reader.leaves_max(TableId::LeaseKeys, lease_keys)?;
-        Ok(bytes_with_leaves(part, leaves + mark_pages_max(part), self.size_bytes()))
+        Ok(bytes_with_leaves(memtable, leaves + mark_pages_max(memtable), self.size_bytes()))
     }
 
     /// Lets the next commit take only the blocks that it writes.
@@ -84,7 +84,7 @@ impl KeyRun {
     }
 }
 
-impl BaseReader {
+impl DbReader {
     /// The most leaves of a table in which these keys lie, or would lie. They come mostly in ascending order.
     fn leaves_max(&self, id: TableId, keys: impl Iterator<Item = Vec<u8>>) -> Result<usize, Error> {
         let table = self.open_table(id)?;

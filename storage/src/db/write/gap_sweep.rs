@@ -8,14 +8,14 @@ use super::move_rows::{self, MovePlan};
 use super::sweep::{self, Advanced};
 use crate::db::KeptHistory;
 use crate::db::schema::meta::Meta;
-use crate::db::schema::transaction::BaseTxn;
+use crate::db::schema::transaction::DbTxn;
 use crate::model::error::Error;
 use crate::model::history::OldVersions;
 use crate::model::types::{Revision, RevisionPair};
 
 /// Moves the second cursor by about `rows_max` versions.
 pub(super) fn step(
-    txn: &BaseTxn<'_>,
+    txn: &DbTxn<'_>,
     before: &Meta,
     mut kept: KeptHistory,
     compacted: Revision,

@@ -17,9 +17,9 @@ use crate::db::schema::layout::{self, Row};
 use crate::db::schema::meta::Meta;
 use crate::db::schema::sorted_insert::{insert_sorted, long_run_rows};
 use crate::db::schema::tables::{KEPT_INDEX, TableId};
-use crate::db::schema::transaction::{self, BaseTxn};
+use crate::db::schema::transaction::{self, DbTxn};
 use crate::db::usage::scattered_bytes;
-use crate::db::{Base, Feature, open};
+use crate::db::{Db, Feature, open};
 use crate::fs::FileSystem;
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
@@ -105,7 +105,7 @@ impl Moves {
 /// Moves the rows of the visited keys that have ended at `upto` to `kept_index`. If space is short, the rows
 /// stay until they expire or a defragmentation moves them. Errors: `Io`, `Corrupt`.
 pub(super) fn move_ended(
-    txn: &BaseTxn<'_>,
+    txn: &DbTxn<'_>,
     meta: &mut Meta,
     visits: &[Visit],
     upto: Revision,
@@ -228,15 +228,15 @@ pub(crate) fn merge_kept_index(fs: &Arc<dyn FileSystem>, file: &Path) -> Result<
         return Ok(0);
     }
 
-    let base = Base::open(fs, file, MERGE_CACHE_BYTES)?;
+    let db = Db::open(fs, file, MERGE_CACHE_BYTES)?;
     let mut rows = 0;
-    while base.meta().features.has(Feature::KeptIndex) {
-        rows += base.merge_step().map_err(|error| base.named(error)).inspect_err(|_| base.halt())?;
+    while db.meta().features.has(Feature::KeptIndex) {
+        rows += db.merge_step().map_err(|error| db.named(error)).inspect_err(|_| db.halt())?;
     }
-    open::close(base).map(|()| rows)
+    open::close(db).map(|()| rows)
 }
 
-impl Base {
+impl Db {
     /// Plans the moves of a commit whose other work takes `taken_bytes` of the disk. Errors: `Io`.
     pub(in crate::db) fn plan_moves(
         &self,

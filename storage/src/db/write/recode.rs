@@ -5,21 +5,21 @@ use std::ops::Bound;
 
 use redb::ReadableTable;
 
+use super::change_rows::{self, Page};
 use super::commit_size::commit_bytes;
 use super::encoded_value::EncodedValue;
-use super::history_rows::{self, Page};
 use crate::db::file::errors::InTable;
 use crate::db::read::value_chunks::PinnedValue;
 use crate::db::schema::compression::Compression;
-use crate::db::schema::layout::{self, HistoryRow, HistoryValue, Row};
+use crate::db::schema::layout::{self, ChangeRow, ChangeValue, Row};
 use crate::db::schema::tables::TableId;
 use crate::db::schema::transaction::Rows;
 use crate::db::usage::COMMIT_BYTES;
-use crate::db::{Base, BaseReader, open};
+use crate::db::{Db, DbReader, open};
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
 
-/// Adjacent versions of `history` in new rows. Those that need no change are among them, which keeps the pages full.
+/// Adjacent versions of `changes` in new rows. Those that need no change are among them, which keeps the pages full.
 #[derive(Debug, Default)]
 pub(crate) struct Recoded {
     revision_pairs: Vec<RevisionPair>,
@@ -30,7 +30,7 @@ pub(crate) struct Recoded {
     pub(crate) next: Option<Revision>,
 }
 
-impl BaseReader {
+impl DbReader {
     /// The versions from `from` on, with values that are all compressed if they shrink, or all plain. Stops before the
     /// revision `end`, or at the end of the revision in which it reaches `bytes_max`. Errors: `Corrupt`, `Io`.
     pub(crate) fn recoded(
@@ -40,8 +40,8 @@ impl BaseReader {
         compresses: bool,
         bytes_max: usize,
     ) -> Result<Recoded, Error> {
-        let start = layout::history_key(RevisionPair { main: from, sub: 0 });
-        let mut versions = self.history.lower_bound(Bound::Included(start.as_slice())).in_table("history")?;
+        let start = layout::change_key(RevisionPair { main: from, sub: 0 });
+        let mut versions = self.changes.lower_bound(Bound::Included(start.as_slice())).in_table("history")?;
         let mut recoded = Recoded::default();
         let mut page = Page::EMPTY;
         while let Some(version) = PinnedValue::next(&mut versions, |_| true)? {
@@ -64,51 +64,51 @@ impl Recoded {
     /// Returns the bytes of the new rows, or of the value in the WAL that they stand for.
     fn add(
         &mut self,
-        base: &BaseReader,
+        db: &DbReader,
         version: &PinnedValue<'_>,
         compresses: bool,
         page: &mut Page,
     ) -> Result<usize, Error> {
         let at = version.at;
-        let HistoryRow { key, value } = version.row()?;
+        let ChangeRow { key, value } = version.row()?;
         let rows = &mut self.rows;
-        let unchanged = || (layout::history_key(at).to_vec(), version.first_row().to_vec());
+        let unchanged = || (layout::change_key(at).to_vec(), version.first_row().to_vec());
         Ok(match value {
-            HistoryValue::Encoded { encoding, .. } if compresses => {
+            ChangeValue::Encoded { encoding, .. } if compresses => {
                 let encoded = EncodedValue { encoding, steps: version.joined_chunks().into_owned() };
-                history_rows::push_encoded(at, key, &encoded, page, rows)
+                change_rows::push_encoded(at, key, &encoded, page, rows)
             }
-            HistoryValue::Encoded { .. } => {
+            ChangeValue::Encoded { .. } => {
                 self.is_changed = true;
-                history_rows::push_value(at, key, &base.value(at)?, page, rows)
+                change_rows::push_value(at, key, &db.value(at)?, page, rows)
             }
-            HistoryValue::Here(_) | HistoryValue::Cut { .. } => {
+            ChangeValue::Here(_) | ChangeValue::Cut { .. } => {
                 let value = version.joined_chunks();
                 match compresses.then(|| EncodedValue::compressed(&value)).flatten() {
                     Some(encoded) => {
                         self.is_changed = true;
-                        history_rows::push_encoded(at, key, &encoded, page, rows)
+                        change_rows::push_encoded(at, key, &encoded, page, rows)
                     }
-                    None => history_rows::push_value(at, key, &value, page, rows),
+                    None => change_rows::push_value(at, key, &value, page, rows),
                 }
             }
-            HistoryValue::InValueFile(pointer) => {
-                let value = compresses.then(|| base.value(at)).transpose()?;
+            ChangeValue::InValueFile(pointer) => {
+                let value = compresses.then(|| db.value(at)).transpose()?;
                 let bytes = match value.and_then(|value| EncodedValue::compressed(&value)) {
                     Some(encoded) => {
                         self.is_changed = true;
-                        history_rows::push_encoded(at, key, &encoded, page, rows)
+                        change_rows::push_encoded(at, key, &encoded, page, rows)
                     }
                     None => page.push(unchanged(), rows),
                 };
                 bytes.max(pointer.len as usize)
             }
-            HistoryValue::Tombstone | HistoryValue::InIndex => page.push(unchanged(), rows),
+            ChangeValue::Tombstone | ChangeValue::InIndex => page.push(unchanged(), rows),
         })
     }
 }
 
-impl Base {
+impl Db {
     /// Reads the next values of the backlog, and changes nothing. Errors: `NoSpace`, `Corrupt`, `Io`.
     pub(crate) fn plan_recode(&self) -> Result<Recoded, Error> {
         let reader = self.reader()?;
@@ -123,10 +123,10 @@ impl Base {
         self.commit(|txn, before| {
             let mut meta = *before;
             if step.is_changed {
-                let mut history = Rows::open(txn, TableId::History, &before.sums)?;
-                step.revision_pairs.iter().try_for_each(|at| history.remove_version(*at))?;
-                history.fill_gap(&step.rows)?;
-                history.close(&mut meta.sums);
+                let mut changes = Rows::open(txn, TableId::Changes, &before.sums)?;
+                step.revision_pairs.iter().try_for_each(|at| changes.remove_version(*at))?;
+                changes.insert_between(&step.rows)?;
+                changes.close(&mut meta.sums);
             }
             meta.compression.backlog_from = step.next.unwrap_or(meta.compression.backlog_end);
             meta.write(txn.redb).map(|()| (meta, ()))

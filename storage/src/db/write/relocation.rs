@@ -1,18 +1,18 @@
-//! Relocates the values that are left in a WAL segment into `history`, so that the segment's file can go.
+//! Relocates the values that are left in a WAL segment into `changes`, so that the segment's file can go.
 //!
 //! A value is relocated once at most. So it is never written more often than if the flush had copied it.
 
+use super::change_rows::{self, Page};
 use super::commit_size::commit_bytes;
-use super::history_rows::{self, Page};
-use crate::db::schema::layout::{self, HistoryRow, HistoryValue, Row};
+use crate::db::schema::layout::{self, ChangeRow, ChangeValue, Row};
 use crate::db::schema::tables::TableId;
 use crate::db::schema::transaction::Rows;
 use crate::db::usage::COMMIT_BYTES;
-use crate::db::{Base, open};
+use crate::db::{Db, open};
 use crate::model::error::Error;
 use crate::model::types::{Position, Revision, RevisionPair};
 
-/// One step: adjacent rows of `history` and their replacements. Rows between two pointers are written again too, which
+/// One step: adjacent rows of `changes` and their replacements. Rows between two pointers are written again too, which
 /// keeps the pages full.
 #[derive(Debug)]
 pub(crate) struct RelocationStep {
@@ -23,7 +23,7 @@ pub(crate) struct RelocationStep {
     next: Option<Revision>,
 }
 
-impl Base {
+impl Db {
     /// Reads the next values of a segment, and changes nothing. Errors: `NoSpace`, `Corrupt`, `Io`.
     pub(crate) fn plan_relocation(&self, segment: Position) -> Result<RelocationStep, Error> {
         let reader = self.reader()?;
@@ -33,17 +33,17 @@ impl Base {
         let mut page = Page::EMPTY;
         let mut bytes = 0;
         let behind = layout::chunk_key(RevisionPair::last_of(Revision(file.oldest.0 - 1)), u32::MAX);
-        reader.rows_behind(TableId::History, &behind, |key, row| {
+        reader.rows_behind(TableId::Changes, &behind, |key, row| {
             let (at, chunk) = layout::read_revision_key(key)?;
             if at.main > file.newest || (chunk == 0 && bytes >= commit_bytes(self.cache_bytes)) {
                 step.next = Some(at.main).filter(|next| *next <= file.newest);
                 return Ok(false);
             }
-            bytes += match (chunk == 0).then(|| layout::read_history_row(key, row)).transpose()? {
-                Some(HistoryRow { key, value: HistoryValue::InValueFile(value) })
+            bytes += match (chunk == 0).then(|| layout::read_change_row(key, row)).transpose()? {
+                Some(ChangeRow { key, value: ChangeValue::InValueFile(value) })
                     if value.location.segment == segment =>
                 {
-                    history_rows::push_value(at, key, &value_reader.read(value)?, &mut page, &mut step.new)
+                    change_rows::push_value(at, key, &value_reader.read(value)?, &mut page, &mut step.new)
                 }
                 _ if step.old.is_empty() => return Ok(true),
                 _ => page.push((key.to_vec(), row.to_vec()), &mut step.new),
@@ -59,10 +59,10 @@ impl Base {
     pub(crate) fn relocate(&self, step: &RelocationStep) -> Result<(), Error> {
         self.commit(|txn, before| {
             let mut meta = *before;
-            let mut history = Rows::open(txn, TableId::History, &before.sums)?;
-            step.old.iter().try_for_each(|key| history.remove_known(key))?;
-            history.fill_gap(&step.new)?;
-            history.close(&mut meta.sums);
+            let mut changes = Rows::open(txn, TableId::Changes, &before.sums)?;
+            step.old.iter().try_for_each(|key| changes.remove_known(key))?;
+            changes.insert_between(&step.new)?;
+            changes.close(&mut meta.sums);
             let used_files = &mut txn.used_files.borrow_mut().0;
             match (used_files.get_mut(&step.segment), step.next) {
                 (Some(file), Some(next)) => file.oldest = next,
@@ -72,7 +72,7 @@ impl Base {
         })
     }
 
-    /// Relocates all values, in a base that no keyspace uses yet. Errors: `NoSpace`, `Corrupt`, `Io`.
+    /// Relocates all values, in a database file that no keyspace uses yet. Errors: `NoSpace`, `Corrupt`, `Io`.
     pub(crate) fn relocate_all(&self) -> Result<(), Error> {
         self.files.find_retired()?;
         loop {

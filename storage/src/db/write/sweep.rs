@@ -4,7 +4,7 @@
 //! if it is a tombstone, or if the key has a newer version at or below C.** Everything else stays: the values that a
 //! read at C sees, and the changes that a watch from C delivers.
 //!
-//! `is_garbage` is this rule. A deleted version loses its entry in the key's row of `index`, and its rows in `history`.
+//! `is_garbage` is this rule. A deleted version loses its entry in the key's row of `index`, and its rows in `changes`.
 //! A row of `index` is deleted with its last entry.
 //!
 //! | version of a key | compact 3 | compact 4 | compact 5 |
@@ -15,11 +15,11 @@
 //! | put at 5 | stays | stays | stays |
 //!
 //! **A flush drops versions too.** It applies the same rule to the keys that it writes anyway (`drop_plan.rs`). The
-//! sweep finds all other keys: it reads `history` in revision order, from a cursor that is stored in `meta`.
+//! sweep finds all other keys: it reads `changes` in revision order, from a cursor that is stored in `meta`.
 //!
 //! With kept history, the oldest retained revision takes the role of C. `gap_sweep.rs` then sweeps the keys whose
-//! history is not kept, and moves the old rows of all others out of `index`. A pin, such as a running snapshot's, lowers C too: the caller passes the lowest pin as
-//! `compacted`.
+//! history is not kept, and moves the old rows of all others out of `index`. A pin, such as a running snapshot's,
+//! lowers C too: the caller passes the lowest pin as `compacted`.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ use crate::db::schema::kept_index::IndexTables;
 use crate::db::schema::layout;
 use crate::db::schema::meta::Meta;
 use crate::db::schema::tables::TableId;
-use crate::db::schema::transaction::{BaseTxn, Rows};
+use crate::db::schema::transaction::{DbTxn, Rows};
 use crate::db::{KeptHistory, SweepReport};
 use crate::model::error::Error;
 use crate::model::history::{OldVersions, OldestRetained};
@@ -44,7 +44,7 @@ use crate::model::types::{Revision, RevisionPair};
 /// A step ends early once the keys that it has read take this many bytes.
 const KEY_BYTES_MAX: usize = 16 << 20;
 
-/// A version that the sweep has read from `history`.
+/// A version that the sweep has read from `changes`.
 pub(super) struct Visit {
     pub(super) at: RevisionPair,
     pub(super) key: Vec<u8>,
@@ -81,7 +81,7 @@ fn is_garbage(at: RevisionPair, visited: &Visit, compacted: Revision) -> bool {
 /// Sweeps up to the oldest retained revision, which without kept history is `compacted`. Once that is done, sweeps the
 /// keys whose history is not kept up to `compacted`.
 pub(crate) fn step(
-    txn: &BaseTxn<'_>,
+    txn: &DbTxn<'_>,
     before: &Meta,
     compacted: Revision,
     rows_max: usize,
@@ -114,7 +114,7 @@ pub(crate) fn step(
 /// Each table loses its rows in key order. So a commit changes each page once, however many rows the page loses, and a
 /// page that redb's cache has evicted is not read and written again.
 pub(super) fn advance(
-    txn: &BaseTxn<'_>,
+    txn: &DbTxn<'_>,
     before: &Meta,
     oldest_retained: &OldestRetained,
     versions: OldVersions,
@@ -123,11 +123,11 @@ pub(super) fn advance(
 ) -> Result<Advanced, Error> {
     let mut meta = *before;
     let mut index = IndexTables::open(txn, &meta)?;
-    let mut history = Rows::open(txn, TableId::History, &meta.sums)?;
+    let mut changes = Rows::open(txn, TableId::Changes, &meta.sums)?;
 
-    // Read the next versions from `history`. Revisions that are not flushed yet wait for a later step.
+    // Read the next versions from `changes`. Revisions that are not flushed yet wait for a later step.
     let upto = target.min(before.applied.revision);
-    let visits = next_visits(&index, &history, meta.cursor, upto, rows_max)?;
+    let visits = next_visits(&index, &changes, meta.cursor, upto, rows_max)?;
     let last = visits.last().map(|visit| visit.at.main);
     let done = last.is_none_or(|last| last >= upto);
 
@@ -154,15 +154,15 @@ pub(super) fn advance(
         removed.extend(gone);
     }
 
-    // Delete the same versions from `history`.
+    // Delete the same versions from `changes`.
     removed.sort_unstable();
     for at in &removed {
-        history.remove_version(*at)?;
+        changes.remove_version(*at)?;
     }
 
     let report = SweepReport { rows_visited: visits.len() as u64, versions_dropped: removed.len() as u64, done };
     index.close(&mut meta)?;
-    history.close(&mut meta.sums);
+    changes.close(&mut meta.sums);
 
     // A tombstone exactly at the compacted revision stays, so the next compaction must visit that revision again.
     let next = if done { upto } else { last.map_or(upto, Revision::next) };
@@ -170,13 +170,13 @@ pub(super) fn advance(
     Ok(Advanced { meta, report, visits })
 }
 
-/// Reads about `rows_max` versions from `history`, from the cursor up to the revision `upto`.
+/// Reads about `rows_max` versions from `changes`, from the cursor up to the revision `upto`.
 ///
 /// It never splits a revision, so the cursor is always at the start of one. It never stops just before `upto` either,
 /// because a cursor at `upto` means that `upto` was visited.
 fn next_visits(
     index: &IndexTables<'_>,
-    history: &Rows<'_>,
+    changes: &Rows<'_>,
     cursor: RevisionPair,
     upto: Revision,
     rows_max: usize,
@@ -186,16 +186,16 @@ fn next_visits(
         return Ok(visits);
     }
 
-    let start = layout::history_key(cursor);
-    let end = layout::history_key(RevisionPair::last_of(upto));
+    let start = layout::change_key(cursor);
+    let end = layout::change_key(RevisionPair::last_of(upto));
     let mut key_bytes = 0;
-    for row in history.table.range::<&[u8]>(start.as_slice()..=end.as_slice()).in_table("history")? {
+    for row in changes.table.range::<&[u8]>(start.as_slice()..=end.as_slice()).in_table("history")? {
         let (row_key, row) = row.in_table("history")?;
         if layout::is_chunk(row_key.value()) {
             continue;
         }
 
-        let at = layout::read_history_key(row_key.value())?;
+        let at = layout::read_change_key(row_key.value())?;
         let has_enough = (visits.len() >= rows_max || key_bytes >= KEY_BYTES_MAX) && at.main < upto;
         if has_enough && visits.last().is_some_and(|last| last.at.main != at.main) {
             break;

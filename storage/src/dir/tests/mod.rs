@@ -16,7 +16,7 @@ use super::identity::{COMPLETE, Identity, encode};
 use super::{Contents, DirState, inspect, write_atomic};
 use crate::fs::sim::{CrashStyle, Fault, FaultKind};
 use crate::fs::{FileSystem, SimFs};
-use crate::model::types::{LogId, MemberId};
+use crate::model::types::{MemberId, WalId};
 
 const DIR: &str = "/data";
 const SEGMENT: &str = "raft/00000000000000000001.seg";
@@ -34,7 +34,7 @@ fn shared(disk: &SimFs) -> Arc<dyn FileSystem> {
 
 fn identity(replicated: bool, state: u32) -> Vec<u8> {
     encode(
-        &Identity { cluster: 1, member: MemberId(2), log: LogId(3), replicated, naming: crate::wal::Naming::Current },
+        &Identity { cluster: 1, member: MemberId(2), wal: WalId(3), replicated, naming: crate::wal::Naming::Current },
         state,
     )
 }

@@ -106,9 +106,9 @@ fn the_files_of_a_running_server_do_not_move() {
 
 #[test]
 fn the_files_of_a_server_whose_lock_file_is_deleted_do_not_move() {
-    for log in ["segments", "log", "raft"] {
-        let disk = disk_with(&files("ours", &["base.redb", "identity", &format!("{log}/00000000000000000001.seg")]));
-        let _held = disk.lock_dir(&dir().join(log)).unwrap();
+    for wal in ["segments", "log", "raft"] {
+        let disk = disk_with(&files("ours", &["base.redb", "identity", &format!("{wal}/00000000000000000001.seg")]));
+        let _held = disk.lock_dir(&dir().join(wal)).unwrap();
         let before = files_on(&disk);
 
         assert_eq!(Nesting::of(&disk, dir()).run().unwrap_err().kind(), crate::ErrorKind::Locked);

@@ -65,5 +65,5 @@ fn each_name_belongs_to_one_entry() {
     for entry in Entry::all_with(|_| true) {
         assert_eq!(Entry::named(entry.name()), Some(entry));
     }
-    assert_eq!(crate::db::unfinished(&Entry::Base.path(dir())), Entry::BaseDraft.path(dir()));
+    assert_eq!(crate::db::unfinished(&Entry::Db.path(dir())), Entry::DbDraft.path(dir()));
 }

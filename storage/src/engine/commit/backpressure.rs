@@ -1,7 +1,7 @@
-//! Keeps memory and the log within their limits: the committer freezes parts for flushing and trims flushed frames.
+//! Keeps memory and the WAL within their limits: the committer freezes memtables for flushing and trims flushed frames.
 //!
-//! When memory fills faster than it is flushed, clients begin to wait. The *fill* is that of the active part while the
-//! frozen part is being flushed:
+//! When memory fills faster than it is flushed, clients begin to wait. The *fill* is that of the active memtable while
+//! the frozen memtable is being flushed:
 //!
 //! | fill | effect |
 //! |---|---|
@@ -16,7 +16,7 @@ use std::time::Duration;
 use compaction::space::Remedy;
 
 use crate::db::file::pacer::Pacer;
-use crate::db::worst_part_bytes;
+use crate::db::worst_memtable_bytes;
 use crate::engine::commit::Committer;
 use crate::engine::commit::planner::Memory;
 use crate::engine::shared::{Published, Shared};
@@ -28,18 +28,18 @@ const DELAY_FROM: f64 = 0.75;
 /// The longest delay of a frame.
 const DELAY_MAX: Duration = Duration::from_millis(5);
 
-/// Flushing a part should need at most `1 / FREE_SHARE` of the free space.
+/// Flushing a memtable should need at most `1 / FREE_SHARE` of the free space.
 const FREE_SHARE: u64 = 2;
-/// A part that compression may shrink should count for at most `1 / DATA_SPACE_SHARE` of the space for data.
+/// A memtable that compression may shrink should count for at most `1 / DATA_SPACE_SHARE` of the space for data.
 const DATA_SPACE_SHARE: u64 = 4;
 
 impl Committer {
-    /// Hands the active part to the maintenance thread. The previous part must be flushed.
+    /// Hands the active memtable to the maintenance thread. The previous memtable must be flushed.
     pub(super) fn freeze(&self) {
         failpoint!(Freeze);
         let active = self.shared.published().sources.active.clone();
         self.state.seal(&active);
-        self.shared.publish_base(Published::freeze);
+        self.shared.publish_db(Published::freeze);
     }
 
     /// Tells the pacer how urgent a running flush is.
@@ -55,13 +55,13 @@ impl Committer {
         Pacer::set_fill(fill);
     }
 
-    /// Lets the log give up its spare files, because a flush was asked for and nothing is left to flush.
+    /// Lets the WAL give up its spare files, because a flush was asked for and nothing is left to flush.
     pub(super) fn rest(&mut self) {
         self.at_rest = true;
         self.shared.nudge();
     }
 
-    /// Trims one flushed segment from the log, or releases the log's spare disk space. Returns true if more remains.
+    /// Trims one flushed segment from the WAL, or releases the WAL's spare disk space. Returns true if more remains.
     pub(super) fn trim(&mut self) -> Result<bool, Error> {
         self.trim_or_release(self.at_rest)
     }
@@ -69,15 +69,15 @@ impl Committer {
     fn trim_or_release(&mut self, may_release: bool) -> Result<bool, Error> {
         let (flushed, scarce) = {
             let head = self.shared.published();
-            (head.sources.base.applied().position.next(), head.disk.needs_log_space())
+            (head.sources.db.applied().position.next(), head.disk.needs_wal_space())
         };
         let releases = scarce || may_release;
         if flushed <= self.trimmed && !releases {
             return Ok(false);
         }
         failpoint!(Trim, Err);
-        let more = self.log.trim(flushed)? || (releases && self.log.release(flushed, self.state.applied.digest)?);
-        self.shared.published().disk.record_log_size(self.log.size_bytes());
+        let more = self.wal.trim(flushed)? || (releases && self.wal.release(flushed, self.state.applied.digest)?);
+        self.shared.published().disk.record_wal_size(self.wal.size_bytes());
         if !more {
             self.trimmed = flushed;
             self.at_rest = false;
@@ -89,7 +89,7 @@ impl Committer {
     pub(super) fn finish(&mut self) -> Result<(), Error> {
         failpoint!(Finish, Err);
         if self.flushed() {
-            let flushed = self.shared.published().sources.base.applied().position;
+            let flushed = self.shared.published().sources.db.applied().position;
             if self.state.applied.position > flushed {
                 self.freeze();
                 self.flushed();
@@ -98,14 +98,14 @@ impl Committer {
             }
         }
         // The next start reads every segment to its end, so long files go. It can reuse the short ones.
-        let files = Arc::clone(self.shared.base().value_files().open_files());
+        let files = Arc::clone(self.shared.db().value_files().open_files());
         while self.trim_or_release(self.at_rest || files.grown_len() > 0)? {}
         Ok(())
     }
 
-    /// Waits until the frozen part, if any, is flushed. Returns false if it cannot be.
+    /// Waits until the frozen memtable, if any, is flushed. Returns false if it cannot be.
     fn flushed(&self) -> bool {
-        self.shared.wait_for_base(|head| {
+        self.shared.wait_for_db(|head| {
             let given_up = head.disk.is_commit_blocked() || self.shared.write_failure().is_some();
             let flushing = head.sources.frozen.is_some();
             Pacer::set_urgent(flushing);
@@ -144,8 +144,8 @@ fn frame_delay(fill: f64) -> Option<Duration> {
     (share < 1.0).then(|| DELAY_MAX.mul_f64(share))
 }
 
-/// The fill at which a part is flushed. Members apply the same changes, and may share a disk or a host. So their ids
-/// lower that fill by up to a quarter, and they flush at different moments.
+/// The fill at which a memtable is flushed. Members apply the same changes, and may share a disk or a host. So their
+/// ids lower that fill by up to a quarter, and they flush at different moments.
 fn flush_fill(shared: &Shared) -> f64 {
     if !shared.sequencer.is_shared() {
         return 1.0;
@@ -155,21 +155,22 @@ fn flush_fill(shared: &Shared) -> f64 {
     1.0 - f64::from(lot) / f64::from(u8::MAX) / 4.0
 }
 
-/// The limits of `recent` for the data that is stored now, and the space that is available.
+/// The limits of the memtables for the data that is stored now, and the space that is available.
 fn current_bounds(shared: &Shared, head: &Published, bounds: Bounds) -> Bounds {
     let bounds = bounds.within(head.disk.sizes().available);
-    if !shared.recent_follows_data.load(Ordering::Relaxed) {
+    if !shared.memtable_follows_data.load(Ordering::Relaxed) {
         return bounds;
     }
-    bounds.following(head.sources.base.data_bytes() - head.sources.base.old_data_bytes())
+    bounds.following(head.sources.db.data_bytes() - head.sources.db.old_data_bytes())
 }
 
-/// True if flushing the active part may need a large share of the free space. Parts thus shrink as the disk fills, so
-/// that the next one also fits.
+/// True if flushing the active memtable may need a large share of the free space. Memtables thus shrink as the disk
+/// fills, so that the next one also fits.
 fn is_tight(head: &Published) -> bool {
-    let part = head.sources.active.read();
-    let worst = worst_part_bytes(part.keys.len(), part.weight).min(2 * head.disk.sizes().base_bytes + part.page_bytes);
-    !part.changes.is_empty() && worst > head.disk.sizes().free / FREE_SHARE
+    let memtable = head.sources.active.read();
+    let worst = worst_memtable_bytes(memtable.keys.len(), memtable.weight)
+        .min(2 * head.disk.sizes().db_bytes + memtable.page_bytes);
+    !memtable.changes.is_empty() && worst > head.disk.sizes().free / FREE_SHARE
 }
 
 /// True if changes that are not yet compressed count for a large share of the space that is left. Flushing them now

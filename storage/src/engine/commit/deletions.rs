@@ -1,9 +1,9 @@
 //! The limits that memory and disk set for deletions.
 //!
-//! Each deleted key is a change in `recent` until it is flushed, and a logged frame cannot be refused. So the planner
-//! counts first. Deletions that do not fit together get frames of their own, with a flush in between. A request that
-//! does not fit alone is refused, and so is one that the disk could not flush. A lease that does not fit alone expires
-//! in stages.
+//! Each deleted key is a change in the memtables until it is flushed, and a logged frame cannot be refused. So the
+//! planner counts first. Deletions that do not fit together get frames of their own, with a flush in between. A request
+//! that does not fit alone is refused, and so is one that the disk could not flush. A lease that does not fit alone
+//! expires in stages.
 
 use crate::db::COMMIT_BYTES;
 use crate::engine::commit::planner::{FrameOrigin, Stage};
@@ -25,8 +25,8 @@ const DISK_BYTES_MIN: usize = 256 << 10;
 /// The most memory that the keys of a stage take, in bytes: about 2,400 short keys. Other writes wait for one stage.
 const STAGE_BYTES: usize = 1 << 20;
 
-/// The limit that the disk sets. A revision is flushed and swept whole, and there is space for that unless other programs
-/// have taken the reserves.
+/// The limit that the disk sets. A revision is flushed and swept whole, and there is space for that unless other
+/// programs have taken the reserves.
 pub(super) fn disk_limit(disk: &DiskUse) -> usize {
     let space = disk.copy_space();
     // A defragmentation gives its copy up for a flush.
@@ -43,9 +43,10 @@ pub(super) fn disk_limit(disk: &DiskUse) -> usize {
     usize::try_from(beside_file.max(free / DISK_PER_MEMORY)).unwrap_or(usize::MAX).max(DISK_BYTES_MIN)
 }
 
-/// True if deletions of so many bytes fit beside the changes in memory. Another member's frame cannot be kept from the disk.
+/// True if deletions of so many bytes fit beside the changes in memory. Another member's frame cannot be kept from the
+/// disk.
 pub(super) fn has_space(head: &Published, bounds: Bounds, bytes_max: usize, bytes: usize, origin: FrameOrigin) -> bool {
-    let weight = head.sources.recent_weight();
+    let weight = head.sources.memtable_weight();
     let excess = bounds.excess(weight);
 
     let fits_memory = excess == 0 || excess.saturating_add(bytes) <= bytes_max;

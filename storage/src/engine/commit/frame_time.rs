@@ -1,7 +1,7 @@
 //! Gives each frame its time, and keeps jumps of the clock and pauses of the process from ageing a lease.
 //!
-//! A single node's start ages a lease by the time between the frames of one generation. So a generation lasts only while
-//! the wall clock keeps pace with the running time. Members need none of this: a new leader restarts all leases.
+//! A single node's start ages a lease by the time between the frames of one generation. So a generation lasts only
+//! while the wall clock keeps pace with the running time. Members need none of this: a new leader restarts all leases.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ impl Committer {
 
         self.generation_begun = Some(now);
         self.shared.lease_clock.forget_logged_renewals();
-        self.planner.window.begin_generation(0);
+        self.planner.in_flight.begin_generation(0);
         Ok(())
     }
 }

@@ -15,8 +15,8 @@
 //! | between 3 and 4 | the same: the replay restores what readers have seen; callers do not know the outcome |
 //! | after 4, before a flush | the same: the replay restores the acknowledged write, with the same revision |
 //!
-//! The database file is not written on this path. It receives the changes with a later flush, and until then the WAL is their
-//! only durable copy.
+//! The database file is not written on this path. It receives the changes with a later flush, and until then the WAL is
+//! their only durable copy.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -32,7 +32,7 @@ use crate::model::types::Revision;
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::deferred_reads::Settled;
 use crate::mvcc::apply::{Effects, Incoming};
-use crate::mvcc::read::tally::Turnover;
+use crate::mvcc::read::range_count::Turnover;
 use crate::wal::frame::{Frame, FrameBuffer, RECORD_HEAD_LEN};
 use crate::wal::{FramePlace, StoredFrame};
 
@@ -62,7 +62,7 @@ impl Committer {
         frame.times.decided = self.shared.clock.monotonic();
         self.at_rest = false;
 
-        let header = self.planner.window.next_header(&self.state.applied, time_ms);
+        let header = self.planner.in_flight.next_header(&self.state.applied, time_ms);
         let expiries: Vec<Command> =
             frame.expiries.iter().map(|due| Command::LeaseExpire(due.id, due.renewed_at)).collect();
         let len = frame.commands.iter().map(|queued| queued.bytes + RECORD_HEAD_LEN).sum();
@@ -72,14 +72,14 @@ impl Committer {
 
         if self.shared.sequencer.is_shared() {
             // Raft persists a member's frame. Once it is committed, it comes back through `apply_stored`.
-            self.planner.window.add_proposal(frame, buffer);
+            self.planner.in_flight.add_proposal(frame, buffer);
             return Ok(());
         }
 
         // A single node never needs the commands again, so `apply` gets them without a copy.
         let taken = frame.commands.iter_mut().map(|queued| std::mem::replace(&mut queued.command, TAKEN));
         let commands: Vec<Command> = taken.chain(expiries).collect();
-        self.planner.window.add(frame);
+        self.planner.in_flight.add(frame);
         self.append(&header, &mut buffer, &commands, values)
     }
 
@@ -93,7 +93,7 @@ impl Committer {
         location: Option<FramePlace>,
     ) -> Result<(), Error> {
         // Persisted. After a crash from here on, the next start replays the frame from the WAL.
-        debug_assert!(incoming.position < self.log.end(), "a frame is in the log before it is applied");
+        debug_assert!(incoming.position < self.wal.end(), "a frame is in the log before it is applied");
         let logged = self.shared.clock.monotonic();
         let (effects, turnover) = self.apply(incoming, logged)?;
         let values = values.stored(&effects.outcomes);
@@ -117,7 +117,7 @@ impl Committer {
     fn apply(&mut self, incoming: &Incoming<'_>, begun: Duration) -> Result<(Effects, Turnover), Error> {
         failpoint!(Apply, Err);
         let mut sources = self.shared.published().sources.clone();
-        if let Some(frame) = self.planner.window.frames().next() {
+        if let Some(frame) = self.planner.in_flight.frames().next() {
             sources = frame.preread.add_to(sources);
         }
 
@@ -125,8 +125,8 @@ impl Committer {
         let effects = self.state.apply(&sources, incoming)?;
         let took = self.shared.clock.monotonic().saturating_sub(begun);
 
-        let part = sources.active.read();
-        let changes = part.changes.get(before..).unwrap_or_default();
+        let memtable = sources.active.read();
+        let changes = memtable.changes.get(before..).unwrap_or_default();
         self.shared.meters.applied(incoming.commands, &effects, changes, took);
         self.shared.sequencer.on_applied(incoming.header, &self.state, changes);
         Ok((effects, Turnover::of(changes)))
@@ -135,7 +135,7 @@ impl Committer {
     /// Step 3: publishes the new state under one lock, and then delivers its watch events.
     fn publish(&mut self, effects: &Effects, turnover: &Turnover) {
         failpoint!(Publish);
-        let log_bytes = self.log.size_bytes();
+        let log_bytes = self.wal.size_bytes();
         let now = self.shared.clock.monotonic();
         self.shared.wall_clock.follow(self.state.time());
 
@@ -150,8 +150,8 @@ impl Committer {
             if effects.clock.is_some() {
                 head.clock_correction.clone_from(&effects.clock);
             }
-            head.tallies.learn(turnover);
-            head.disk.record_log_size(log_bytes);
+            head.range_counts.learn(turnover);
+            head.disk.record_wal_size(log_bytes);
             self.shared.publish_access(&self.state);
             // Under the same lock, so that nobody sees a lease without its keys, or the keys of a lease that is gone.
             self.shared.lease_clock.learn(&effects.leases, now, self.shared.sequencer.lease_grace());
@@ -190,9 +190,9 @@ impl Committer {
             position: stored.position,
             digest: self.state.applied.digest.chain(&stored.bytes),
             commands: &commands,
-            len: self.log.frame_bytes(stored.bytes.len()),
+            len: self.wal.frame_bytes(stored.bytes.len()),
         };
-        let location = self.value_limits.lasting(self.log.place_of(stored.position));
+        let location = self.value_limits.lasting(self.wal.place_of(stored.position));
         let values = match location {
             Some(_) => self.value_limits.find(&commands, stored.bytes.len()),
             None => FrameValues::default(),

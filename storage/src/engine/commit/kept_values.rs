@@ -1,4 +1,4 @@
-//! Counts the values that a frame loads for puts that keep their value, and which are therefore small in the log.
+//! Counts the values that a frame loads for puts that keep their value, and which are therefore small in the WAL.
 
 use crate::model::error::Error;
 use crate::model::request::{Op, Put, PutValue};

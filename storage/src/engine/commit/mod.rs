@@ -17,7 +17,7 @@
 //!
 //! # A single node and a member
 //!
-//! A single node appends to its own WAL (`local_log.rs`). On a member, Raft's log replaces the WAL, so a value is
+//! A single node appends to its own WAL (`local_wal.rs`). On a member, Raft's log replaces the WAL, so a value is
 //! logged once. Each member proposes its own frames, and applies the frames of all members in Raft's order
 //! (`shared_log.rs`).
 //!
@@ -25,9 +25,9 @@
 //!
 //! It waits for work in one place, `Committer::wait`. Apart from its disk I/O, it also blocks:
 //!
-//! - for the hub, before it applies a compaction that it has read from the log (`frames.rs`);
-//! - for a flush, at an orderly stop and before it replaces a log that has lost frames (`backpressure.rs`);
-//! - before it retries an append to a full log, and before the log is repaired (`local_log.rs`).
+//! - for the hub, before it applies a compaction that it has read from the WAL (`frames.rs`);
+//! - for a flush, at an orderly stop and before it replaces a WAL that has lost frames (`backpressure.rs`);
+//! - before it retries an append to a full log, and before the WAL is repaired (`local_wal.rs`).
 //!
 //! One thread is enough: with 1000 clients a put takes 5.7 µs here and 25 µs in the whole server. A second thread for
 //! apply would cost a lone client one more wake-up per put.
@@ -37,13 +37,13 @@ pub(crate) mod deletions;
 mod frame_time;
 mod frames;
 mod kept_values;
-mod local_log;
-mod log_erasure;
+mod local_wal;
 pub(crate) mod planner;
 mod preread;
 mod shared_log;
 mod store_view;
 pub(crate) mod value_spans;
+mod wal_erasure;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -60,7 +60,7 @@ use crate::memtable::Bounds;
 use crate::model::error::Error;
 use crate::model::types::{Position, Revision};
 use crate::mvcc::apply::State;
-use crate::wal::{Log, StoredFrame};
+use crate::wal::{StoredFrame, Wal};
 
 pub(crate) use frames::decode;
 
@@ -71,7 +71,7 @@ type SmallDelivery = Box<dyn Fn(&Shared, Revision) -> bool + Send>;
 /// The one thread that appends, applies and publishes.
 pub(crate) struct Committer {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) log: Box<dyn Log>,
+    pub(crate) wal: Box<dyn Wal>,
     pub(crate) state: State,
     pub(crate) planner: Planner,
     pub(crate) bounds: Bounds,
@@ -81,9 +81,9 @@ pub(crate) struct Committer {
     /// The frames of a shared log that were read, and are not applied yet.
     pub(crate) committed: VecDeque<StoredFrame>,
     pub(crate) seen: SeenEvents,
-    /// The log is trimmed up to this position. All earlier frames are in base.
+    /// The WAL is trimmed up to this position. All earlier frames are in the database file.
     pub(crate) trimmed: Position,
-    /// The store is idle, so the log may release the disk space that it keeps for speed.
+    /// The store is idle, so the WAL may release the disk space that it keeps for speed.
     pub(crate) at_rest: bool,
     /// Blocks until watches that are up to date have all events up to a revision.
     pub(crate) await_delivery: Box<dyn Fn(Revision) + Send>,
@@ -110,7 +110,7 @@ impl Committer {
             corruption::end_after(&self.shared, error);
         }
 
-        let in_flight: usize = self.planner.window.frames().map(|frame| frame.commands.len()).sum();
+        let in_flight: usize = self.planner.in_flight.frames().map(|frame| frame.commands.len()).sum();
         self.shared.meters.failed.add(in_flight as u64);
     }
 
@@ -141,12 +141,12 @@ impl Committer {
         })
     }
 
-    /// Trims and repairs the log, sleeps until something happens, and passes new commands and requests to the planner.
+    /// Trims and repairs the WAL, sleeps until something happens, and passes new commands and requests to the planner.
     fn wait(&mut self, wait: Wait) -> Result<(), Error> {
         self.report_space();
         self.drop_late();
-        self.erase_log();
-        self.log.retry_refused(self.state.applied.digest)?;
+        self.erase_wal();
+        self.wal.retry_refused(self.state.applied.digest)?;
         // Trim before taking commands, so that a failure leaves them unstarted. A flush may need the space, too.
         let has_work = self.trim()? || self.has_unread_frames();
 

@@ -2,13 +2,13 @@
 //!
 //! A logged frame cannot be refused. If `apply` met a corrupt row, the keyspace would end, and so would every later
 //! start that replays the frame. So a write to such a row is refused here, alone, and a lease with such a key does not
-//! expire. `apply` gets the versions that were found, so a put still costs one lookup in base.
+//! expire. `apply` gets the versions that were found, so a put still costs one lookup in the database file.
 
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
-use crate::db::BaseReader;
+use crate::db::DbReader;
 use crate::engine::commit::Committer;
 use crate::engine::commit::frames::refuse;
 use crate::engine::commit::planner::OwnFrame;
@@ -28,17 +28,17 @@ const KNOWN_MAX: usize = 16_384;
 /// The keys that a range reads at a time. Few, because a key can be as large as a request.
 const RANGE_STEP: usize = 64;
 
-/// The versions in base of the keys of one frame.
+/// The versions in the database file of the keys of one frame.
 #[derive(Debug, Default)]
 pub(super) struct Preread {
-    base: Weak<BaseReader>,
+    db: Weak<DbReader>,
     known: Option<Arc<PrereadVersions>>,
 }
 
 impl Preread {
     /// Adds the versions, unless a flush has outdated them.
     pub(super) fn add_to(&self, sources: Sources) -> Sources {
-        if self.base.as_ptr() != Arc::as_ptr(&sources.base) {
+        if self.db.as_ptr() != Arc::as_ptr(&sources.db) {
             return sources;
         }
         Sources { known: self.known.clone(), ..sources }
@@ -46,13 +46,13 @@ impl Preread {
 }
 
 impl Committer {
-    /// Refuses the frame's commands that would meet corruption, and sets such expiries aside. Errors: `Io`; `Corrupt` if
-    /// a single node's database file takes no more commits.
+    /// Refuses the frame's commands that would meet corruption, and sets such expiries aside. Errors: `Io`; `Corrupt`
+    /// if a single node's database file takes no more commits.
     pub(super) fn refuse_corrupt(&self, frame: &mut OwnFrame) -> Result<(), Error> {
         let shared = &self.shared;
         let commands = &mut frame.commands;
         if !shared.sequencer.is_shared()
-            && let Err(error) = shared.base().verdict().check_writable()
+            && let Err(error) = shared.db().verdict().check_writable()
         {
             commands.drain(..).for_each(|queued| refuse(shared, queued, Error::CorruptAlarm));
             return Err(error);
@@ -87,7 +87,7 @@ impl Committer {
 
         let known = reader.known;
         if !known.is_empty() {
-            frame.preread = Preread { base: Arc::downgrade(&sources.base), known: Some(Arc::new(known)) };
+            frame.preread = Preread { db: Arc::downgrade(&sources.db), known: Some(Arc::new(known)) };
         }
         Ok(())
     }
@@ -178,11 +178,11 @@ impl RowReader<'_> {
     }
 
     fn key(&mut self, key: &Bytes) -> Result<(), Error> {
-        if self.sources.parts().any(|part| part.read().keys.contains_key(key)) {
+        if self.sources.memtables().any(|memtable| memtable.read().keys.contains_key(key)) {
             return Ok(());
         }
 
-        let stored = self.sources.base.get_live(key, RevisionPair::MAX)?;
+        let stored = self.sources.db.get_live(key, RevisionPair::MAX)?;
         if self.known.is_empty() {
             self.known.reserve(self.keys_hint);
         }

@@ -18,7 +18,7 @@ impl Committer {
     /// Prepares the committer of a member, before its thread starts.
     pub(crate) fn join(&mut self, agreement: &Agreement) {
         // A frame of the previous process may still be committed, so the state alone does not tell its generation.
-        self.planner.window.begin_generation(agreement.colleagues.starts().saturating_mul(GENERATIONS_PER_START));
+        self.planner.in_flight.begin_generation(agreement.colleagues.starts().saturating_mul(GENERATIONS_PER_START));
         self.shared.lease_clock.share();
         lock(&agreement.fingerprints).record(&self.state, &[]);
         let shared = Arc::downgrade(&self.shared);
@@ -47,13 +47,13 @@ impl Committer {
     pub(super) fn has_unread_frames(&self) -> bool {
         self.shared.sequencer.is_shared()
             && self.committed.is_empty()
-            && self.log.end() > self.state.applied.position.next()
+            && self.wal.end() > self.state.applied.position.next()
     }
 
     /// Reads a bounded number of committed frames, so that a member that lags still attends to its own commands.
     pub(super) fn read_committed(&mut self) -> Result<(), Error> {
         if self.has_unread_frames() {
-            self.committed = self.log.read(self.state.applied.position.next(), small!(READ_BYTES, 1))?.into();
+            self.committed = self.wal.read(self.state.applied.position.next(), small!(READ_BYTES, 1))?.into();
         }
         Ok(())
     }
@@ -63,7 +63,7 @@ impl Committer {
         let Some(agreement) = self.shared.sequencer.agreement() else { return };
         let lacked_space = agreement.lacks_space.swap(self.planner.lacks_space(), Ordering::Relaxed);
 
-        if lacked_space && self.planner.window.frames().all(|frame| frame.expiries.is_empty()) {
+        if lacked_space && self.planner.in_flight.frames().all(|frame| frame.expiries.is_empty()) {
             self.shared.lease_clock.renew_all(self.shared.clock.monotonic());
         }
     }

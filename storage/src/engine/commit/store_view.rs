@@ -65,7 +65,7 @@ impl Store for StoreView<'_> {
             has_committed_frame: self.committed.is_some(),
         });
         let next_expiry = if shared.keeps_time() { shared.lease_clock.next_deadline() } else { None };
-        let is_log_suspect = peers.is_none() && shared.base().value_files().open_files().is_suspect();
+        let is_wal_suspect = peers.is_none() && shared.db().value_files().open_files().is_suspect();
         let (end, has_queued) = shared.queue.end_and_backlog();
         let now = shared.clock.monotonic();
 
@@ -77,13 +77,14 @@ impl Store for StoreView<'_> {
             has_queued,
             peers,
             next_expiry,
-            is_log_suspect,
-            flushed: head.sources.base.applied().position,
+            is_wal_suspect,
+            flushed: head.sources.db.applied().position,
             frozen: head.sources.frozen.as_ref().map(Arc::downgrade),
             memory: backpressure::memory(shared, &head, self.bounds),
             is_disk_full: disk.is_commit_blocked(),
             measurements_asked: disk.waits().measurements_asked,
-            // A stuck maintenance thread has just measured, and a member measures every 50 ms while its volume is short.
+            // A stuck maintenance thread has just measured, and a member measures every 50 ms while its volume is
+            // short.
             measurements_done: if disk.is_commit_blocked() || disk.has(DiskCondition::VolumeShort) {
                 u64::MAX
             } else {
@@ -148,7 +149,7 @@ impl Store for StoreView<'_> {
         space::measure_before_deleting(self.shared);
         let bytes_max = self.deletion_bytes_max();
 
-        let free = bytes_max.saturating_sub(self.bounds.excess(self.sources().recent_weight()));
+        let free = bytes_max.saturating_sub(self.bounds.excess(self.sources().memtable_weight()));
         if self.counter().bound(commands) <= free { DeletionBudget::Ample } else { DeletionBudget::Bytes(bytes_max) }
     }
 
@@ -161,7 +162,7 @@ impl Store for StoreView<'_> {
     }
 
     fn committed_frame_fits(&self) -> Result<bool, Error> {
-        let excess = self.bounds.excess(self.shared.published().sources.recent_weight());
+        let excess = self.bounds.excess(self.shared.published().sources.memtable_weight());
         match self.committed {
             Some(stored) if excess > 0 => {
                 self.counter().frame_fits(&decode(stored)?.1, self.deletion_bytes.saturating_sub(excess))

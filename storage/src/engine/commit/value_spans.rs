@@ -1,7 +1,7 @@
-//! Records where large values lie in the log, so that a flush can leave them there, in a value file.
+//! Records where large values lie in the WAL, so that a flush can leave them there, in a value file.
 
 use crate::engine::commit::Committer;
-use crate::memtable::PartData;
+use crate::memtable::MemtableData;
 use crate::memtable::cost::{CUT_MIN_BYTES, PAGE_BYTES};
 use crate::model::change::ChangeKind;
 use crate::model::types::Revision;
@@ -13,11 +13,11 @@ use crate::wal::frame::{CRC_LEN, FrameBuffer, HEADER_LEN, RECORD_HEAD_LEN};
 
 /// A value is large from this share of a segment on, 4 KiB. Smaller ones share pages, and are read faster from those.
 const VALUE_SHARE: usize = 1024;
-/// One write to the log needs this share of a segment, 64 KiB. The log cannot reuse a value file, and in a new file each
-/// sync also writes 12 KiB of the file system's journal. Smaller writes would get slower, and save few bytes.
+/// One write to the WAL needs this share of a segment, 64 KiB. The WAL cannot reuse a value file, and in a new file
+/// each sync also writes 12 KiB of the file system's journal. Smaller writes would get slower, and save few bytes.
 const WRITE_SHARE: usize = 64;
 
-/// The sizes from which a value may stay in the log, in bytes.
+/// The sizes from which a value may stay in the WAL, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ValueLimits {
     value_min: usize,
@@ -85,27 +85,27 @@ impl FrameValues {
 }
 
 impl StoredValue {
-    /// The index of its change in the part. A request puts a key once at most.
-    fn change_number(&self, part: &PartData) -> Option<usize> {
-        let mut versions = part.keys.get(self.span.key.bytes())?.iter().rev();
+    /// The index of its change in the memtable. A request puts a key once at most.
+    fn change_number(&self, memtable: &MemtableData) -> Option<usize> {
+        let mut versions = memtable.keys.get(self.span.key.bytes())?.iter().rev();
         let change = versions.find(|change| change.at.main == self.revision && !change.is_tombstone())?;
         debug_assert!(matches!(&change.kind, ChangeKind::Put { value, .. } if value.len() == self.span.bytes.len()));
-        part.changes.binary_search_by_key(&change.at, |change| change.at).ok()
+        memtable.changes.binary_search_by_key(&change.at, |change| change.at).ok()
     }
 }
 
 impl Committer {
-    /// Records in the active part where the large values of the last applied frame lie, if the frame's location is
+    /// Records in the active memtable where the large values of the last applied frame lie, if the frame's location is
     /// known.
     pub(super) fn record_locations(&self, frame: Option<FramePlace>, values: &[StoredValue]) {
         let Some(frame) = frame.filter(|_| !values.is_empty()) else { return };
         let active = self.shared.published().sources.active.clone();
-        let mut part = active.write();
+        let mut memtable = active.write();
         for value in values {
-            let Some(number) = value.change_number(&part) else { continue };
-            part.value_locations.push((number, frame.inner(value.span.bytes.start).start));
+            let Some(number) = value.change_number(&memtable) else { continue };
+            memtable.value_locations.push((number, frame.inner(value.span.bytes.start).start));
         }
-        part.segment_lens.insert(frame.start.segment, frame.segment_len);
+        memtable.segment_lens.insert(frame.start.segment, frame.segment_len);
     }
 }
 
@@ -118,22 +118,22 @@ mod tests {
 
     use super::*;
     use crate::fs::{FileSystem, SimFs};
-    use crate::model::types::{Digest, LogId};
+    use crate::model::types::{Digest, WalId};
     use crate::wal::frame::FrameHeader;
-    use crate::wal::{LocalLog, Log, ValueFiles};
+    use crate::wal::{LocalWal, ValueFiles, Wal};
 
     #[test]
     fn a_small_frame_keeps_its_values_if_it_is_part_of_a_large_write() {
         let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
         let files = ValueFiles::beside(&fs, Path::new("/base.redb"));
-        let mut log = LocalLog::create(fs, Path::new("/raft"), LogId(1), 4 << 20).unwrap().keeping(&files);
+        let mut wal = LocalWal::create(fs, Path::new("/raft"), WalId(1), 4 << 20).unwrap().keeping(&files);
 
         let kept = [1, 4].map(|inner_frames| {
             let mut write = FrameBuffer::new(&FrameHeader::of_term(0));
             (0..inner_frames).for_each(|_| write.push(1, |bytes| bytes.extend(vec![7; 20_000])));
-            log.append(&mut write, Digest::default()).unwrap();
+            wal.append(&mut write, Digest::default()).unwrap();
 
-            let first = log.last_appended().unwrap().inner(HEADER_LEN + RECORD_HEAD_LEN);
+            let first = wal.last_appended().unwrap().inner(HEADER_LEN + RECORD_HEAD_LEN);
             ValueLimits::new(4 << 20).lasting(Some(first)).is_some()
         });
         assert_eq!(kept, [false, true]);

@@ -1,4 +1,4 @@
-//! Decides how much of a nearly full volume one commit of base may take.
+//! Decides how much of a nearly full volume one commit of the database file may take.
 //!
 //! Only the volume's free space is certain: redb may put a page into a hole of the file although others are free. So
 //! space that the file has taken is lost to every later commit, and the last bytes must not go.
@@ -17,22 +17,23 @@ const READER_PAUSES_MAX: usize = 200;
 /// leave the sweep's share for the time after that reader. Errors: `Io`.
 pub(super) fn usable_bytes(shared: &Shared) -> Result<u64, Error> {
     let kept = shared.published().disk.limits().for_sweep;
-    if shared.base().free_bytes()? < 2 * kept {
+    if shared.db().free_bytes()? < 2 * kept {
         for _ in (0..READER_PAUSES_MAX).take_while(|_| shared.published().pins_old_pages()) {
             std::thread::sleep(READER_PAUSE);
         }
     }
 
     let is_pinned = shared.published().pins_old_pages();
-    Ok(shared.base().free_bytes()?.saturating_sub(if is_pinned { kept } else { 0 }))
+    Ok(shared.db().free_bytes()?.saturating_sub(if is_pinned { kept } else { 0 }))
 }
 
-/// The space that one commit should need at most: half of the usable space, so that the log and the next commit have some.
+/// The space that one commit should need at most: half of the usable space, so that the WAL and the next commit have
+/// some.
 pub(super) fn budget(usable: u64) -> u64 {
     usable.min(COMMIT_BYTES + usable.saturating_sub(COMMIT_BYTES) / 2)
 }
 
 /// The rows that a step of the sweep may visit. Errors: `NoSpace`, `Io`.
 pub(super) fn reserve_sweep(shared: &Shared, rows_max: usize) -> Result<usize, Error> {
-    shared.base().reserve_sweep_within(rows_max, budget(usable_bytes(shared)?))
+    shared.db().reserve_sweep_within(rows_max, budget(usable_bytes(shared)?))
 }

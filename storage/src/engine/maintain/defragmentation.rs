@@ -1,14 +1,15 @@
-//! Starts, advances and ends a defragmentation of base. `db/copy/defragmentation.rs` does the copying.
+//! Starts, advances and ends a defragmentation of the database file. `db/copy/defragmentation.rs` does the copying.
 //!
-//! The maintenance thread copies in steps between flushes, so nothing else changes base meanwhile. A waiting part is
-//! flushed first. Before the next flush, the copy advances by two rows per flushed change. So the copy finishes under
-//! any load, and the delay of a flush is bounded. During the last step, parts wait as they do behind a flush.
+//! The maintenance thread copies in steps between flushes, so nothing else changes the database file meanwhile. A
+//! waiting memtable is flushed first. Before the next flush, the copy advances by two rows per flushed change. So the
+//! copy finishes under any load, and the delay of a flush is bounded. During the last step, memtables wait as they do
+//! behind a flush.
 //!
-//! The log is trimmed as usual. A restart opens the old base until the copy reaches the same position and is renamed
-//! over it. A crash leaves:
+//! The WAL is trimmed as usual. A restart opens the old database file until the copy reaches the same position and is
+//! renamed over it. A crash leaves:
 //!
-//! - before the rename: the old base, and a file that the next start removes;
-//! - after it: either base under the name, both at the same position, with the log above it.
+//! - before the rename: the old database file, and a file that the next start removes;
+//! - after it: either the database file under the name, both at the same position, with the WAL above it.
 //!
 //! An error in the copy, even an I/O error, only abandons the copy: no acknowledged data exists in the copy alone. From
 //! the rename on, errors end the keyspace, because it is unknown which file a restart would open.
@@ -18,7 +19,7 @@ use std::time::Duration;
 
 use compaction::space::CopySpace;
 
-use crate::db::{Base, Defragmentation, DefragmentationStep, Garbage};
+use crate::db::{Db, Defragmentation, DefragmentationStep, Garbage};
 use crate::engine::shared::{Published, Shared};
 use crate::locks::lock;
 use crate::model::error::Error;
@@ -27,20 +28,20 @@ use crate::model::reply::Shrunk;
 /// The rows to copy per flushed change. More than one, so that the copy catches up.
 const ROWS_PER_CHANGE: u64 = 2;
 
-/// How often to check whether the last reader of the old base has gone.
+/// How often to check whether the last reader of the old database file has gone.
 const OLD_READERS_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The maintenance thread's defragmentation state.
 #[derive(Debug, Default)]
 pub(crate) struct DefragmentationRun {
     running: Option<Running>,
-    /// The replaced base, kept until its last reader is gone. Releasing a large file is slow, and on this thread it
-    /// delays no request.
-    old: Option<Arc<Base>>,
+    /// The replaced the database file, kept until its last reader is gone. Releasing a large file is slow, and on this
+    /// thread it delays no request.
+    old: Option<Arc<Db>>,
     /// The least spare space since the last defragmentation failed. Until there is more, defragmentations start only on
     /// request.
     failed_with: Option<u64>,
-    /// The size of base before values were relocated or recoded for a requested defragmentation.
+    /// The size of the database file before values were relocated or recoded for a requested defragmentation.
     bytes_asked: Option<u64>,
 }
 
@@ -55,15 +56,15 @@ struct Running {
 impl DefragmentationRun {
     /// True if a requested defragmentation may begin: the changes published before the request are flushed and swept.
     pub(crate) fn is_due(&self, shared: &Shared, head: &Published) -> bool {
-        let flushed = head.sources.base.applied().position;
+        let flushed = head.sources.db.applied().position;
         self.running.is_none()
             && head.sources.frozen.is_none()
             && !head.retention.sweep_is_due()
             && shared.defragmentations.any(|target| *target <= flushed)
     }
 
-    /// True if base should be defragmented without a request: a later defragmentation might lack the space, or a flush
-    /// lacks it now.
+    /// True if the database file should be defragmented without a request: a later defragmentation might lack the
+    /// space, or a flush lacks it now.
     pub(crate) fn saves_space(&self, head: &Published, flush_is_stuck: bool) -> bool {
         let space = head.disk.copy_space();
         let space = CopySpace { flush: if flush_is_stuck { u64::MAX } else { space.flush }, ..space };
@@ -77,7 +78,7 @@ impl DefragmentationRun {
         self.failed_with = self.failed_with.map(|spare| spare.min(spare_bytes(&shared.published())));
     }
 
-    /// The disk bytes of the copy and of the replaced base.
+    /// The disk bytes of the copy and of the replaced the database file.
     pub(crate) fn bytes(&self) -> u64 {
         let copy = self.running.as_ref().map_or(0, |running| running.defragmentation.size_bytes());
         copy + self.old.as_ref().map_or(0, |old| old.size_bytes())
@@ -106,15 +107,15 @@ impl DefragmentationRun {
 
     /// Remembers the size that a waiting request will report as the old one.
     pub(crate) fn record_size(&mut self, shared: &Shared) {
-        let bytes = self.bytes_asked.unwrap_or_else(|| shared.base().size_bytes());
+        let bytes = self.bytes_asked.unwrap_or_else(|| shared.db().size_bytes());
         self.bytes_asked = (!shared.defragmentations.is_empty()).then_some(bytes);
     }
 
     /// Begins a copy, unless `obstacle` kept values compressed. On failure, all defragmentation requests get the error.
     pub(crate) fn begin(&mut self, shared: &Shared, obstacle: Option<Error>) {
-        let base = shared.base();
-        let bytes_before = self.bytes_asked.take().unwrap_or_else(|| base.size_bytes());
-        match obstacle.map_or_else(|| Defragmentation::begin(&base), |error| Err(base.defragmentation_error(error))) {
+        let db = shared.db();
+        let bytes_before = self.bytes_asked.take().unwrap_or_else(|| db.size_bytes());
+        match obstacle.map_or_else(|| Defragmentation::begin(&db), |error| Err(db.defragmentation_error(error))) {
             Ok(defragmentation) => {
                 self.running =
                     Some(Running { defragmentation, bytes_before, begun: shared.clock.monotonic(), rows_behind: 0 });
@@ -150,17 +151,17 @@ impl DefragmentationRun {
         }
     }
 
-    /// Replaces base with the copy, first on disk, then for readers. No flush runs in between, so both files hold the
-    /// same data.
+    /// Replaces the database file with the copy, first on disk, then for readers. No flush runs in between, so both
+    /// files hold the same data.
     fn switch_to_copy(&mut self, shared: &Shared) -> Result<(), Error> {
         let Some(Running { defragmentation, bytes_before, begun, .. }) = self.running.take() else { return Ok(()) };
-        let old = shared.base();
+        let old = shared.db();
         let taken = defragmentation.finish().map(|mut copy| {
             let reader = copy.reader()?;
             old.value_files().open_files().replace_database(|| copy.take_name_of(&old))?;
             failpoint!(Replace, Err);
             let bytes_after = copy.size_bytes();
-            shared.replace_base(copy, reader);
+            shared.replace_db(copy, reader);
             Ok(Shrunk { bytes_before, bytes_after })
         });
         match taken {
@@ -183,8 +184,8 @@ impl DefragmentationRun {
         }
     }
 
-    /// Drops the old base if it has no readers. Otherwise waits briefly, or until a part needs flushing. Returns true
-    /// if no old base remains.
+    /// Drops the old database file if it has no readers. Otherwise waits briefly, or until a memtable needs flushing.
+    /// Returns true if no old database file remains.
     pub(crate) fn let_go(&mut self, shared: &Shared) -> bool {
         if self.old.as_ref().is_some_and(|old| !old.is_unused()) {
             shared.rest(OLD_READERS_INTERVAL);
@@ -197,9 +198,9 @@ impl DefragmentationRun {
     /// Abandons the running copy and refuses all defragmentation requests, because a flush or sweep needs the disk
     /// space.
     pub(crate) fn abandon_for_space(&mut self, shared: &Shared) {
-        let base = shared.base();
-        let needed = base.space_to_defragment();
-        let free = base.free_bytes().unwrap_or_default();
+        let db = shared.db();
+        let needed = db.space_to_defragment();
+        let free = db.free_bytes().unwrap_or_default();
         if let Some(running) = self.running.take() {
             running.defragmentation.abandon();
         }
@@ -207,7 +208,7 @@ impl DefragmentationRun {
     }
 }
 
-/// The free space that a copy of base would leave.
+/// The free space that a copy of the database file would leave.
 fn spare_bytes(head: &Published) -> u64 {
     let space = head.disk.copy_space();
     space.free.saturating_add(head.disk.sizes().beside_bytes).saturating_sub(space.copy)

@@ -1,10 +1,10 @@
-//! The maintenance thread: the only writer of the database file (`base`) while the keyspace runs.
+//! The maintenance thread: the only writer of the database file (`db`) while the keyspace runs.
 //!
 //! It runs one bounded task at a time, so a flush never waits long. `next_task.rs` has the priorities.
 //!
 //! # A flush
 //!
-//! A flush writes the frozen memtable to the database file in one durable commit, together with the log position that
+//! A flush writes the frozen memtable to the database file in one durable commit, together with the WAL position that
 //! it reaches. After a crash before that commit, the WAL replays the changes. After the commit, the WAL reuses or
 //! deletes the earlier segments.
 //!
@@ -58,7 +58,7 @@ use crate::engine::maintain::value_files::Relocator;
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::DiskEvent;
 use crate::engine::{corruption, space};
-use crate::memtable::Part;
+use crate::memtable::Memtable;
 use crate::model::error::Error;
 use crate::model::types::Revision;
 
@@ -82,7 +82,7 @@ pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sw
         relocate: Relocator::default(),
         backlog: Backlog::default(),
         old_marks: OldMarks::default(),
-        flushed_parts: Vec::new(),
+        flushed_memtables: Vec::new(),
     };
     if let Err(error) = thread.serve(ended) {
         corruption::end_maintenance_after(shared, error);
@@ -102,8 +102,8 @@ struct Maintenance<'a> {
     rows: usize,
     /// The last flush failed for lack of space, and no space has been freed since.
     stuck: bool,
-    /// Flushed parts that still have readers.
-    flushed_parts: Vec<Arc<Part>>,
+    /// Flushed memtables that still have readers.
+    flushed_memtables: Vec<Arc<Memtable>>,
 }
 
 impl Maintenance<'_> {
@@ -164,29 +164,30 @@ impl Maintenance<'_> {
         self.update_space()
     }
 
-    /// Writes the frozen part to base.
+    /// Writes the frozen memtable to the database file.
     fn flush(&mut self) -> Result<(), Error> {
-        let part = self.shared.published().sources.frozen.clone().expect("only this thread removes the frozen part");
+        let memtable =
+            self.shared.published().sources.frozen.clone().expect("only this thread removes the frozen memtable");
         let garbage = self.garbage();
         let values = self.large_values();
 
-        let flushed = if self.needs_partial_flush(&part)? {
-            partial_flush::flush_oldest(self.shared, &part)
+        let flushed = if self.needs_partial_flush(&memtable)? {
+            partial_flush::flush_oldest(self.shared, &memtable)
         } else {
-            flush_part(self.shared, &part, garbage, values)
+            flush_memtable(self.shared, &memtable, garbage, values)
         };
         self.stuck = flushed == Err(Error::NoSpace);
         flushed?;
 
-        self.defragmentation.flushed(part.read().changes.len());
-        self.flushed_parts.push(part);
+        self.defragmentation.flushed(memtable.read().changes.len());
+        self.flushed_memtables.push(memtable);
         Ok(())
     }
 
     /// Waits until a test gives the thread its turn; outside tests it always has one. Returns false if it goes on
     /// without a turn, for a scrub or the end.
     fn await_turn(&self, ended: &dyn Fn() -> bool) -> bool {
-        self.shared.wait_for_base(|head| {
+        self.shared.wait_for_db(|head| {
             let has_turn = self.shared.test_turns.has_turn();
             let may_run = has_turn || matches!(self.next(head, true, ended), Some(Next::Scrub | Next::End));
             if may_run { Some(has_turn) } else { None }
@@ -202,15 +203,15 @@ impl Maintenance<'_> {
         }
         self.end_pins();
         self.defragmentation.record_space(self.shared);
-        let old_base_is_gone = self.defragmentation.let_go(self.shared);
-        if old_base_is_gone && self.shared.published().disk.sizes().beside_bytes > self.defragmentation.bytes() {
-            // The old base's space is free now. Refill the ballast before other programs take it.
+        let old_db_is_gone = self.defragmentation.let_go(self.shared);
+        if old_db_is_gone && self.shared.published().disk.sizes().beside_bytes > self.defragmentation.bytes() {
+            // The old database file's space is free now. Refill the ballast before other programs take it.
             self.update_space()?;
         }
         self.remove_value_files()?;
 
         let timeout = self.shared.test_turns.sleep_time(self.idle_timeout());
-        let next = self.shared.wait_for_base_at_most(timeout, |head| self.next(head, old_base_is_gone, ended));
+        let next = self.shared.wait_for_db_at_most(timeout, |head| self.next(head, old_db_is_gone, ended));
         Pacer::set_awaited(self.shared.published().disk.puts_lack_space());
         Pacer::set_brisk(
             !self.shared.defragmentations.is_empty() || self.shared.sweep_waiters.load(Ordering::Relaxed) > 0,
@@ -219,7 +220,7 @@ impl Maintenance<'_> {
     }
 
     /// The task that is due now, if any.
-    fn next(&self, head: &Published, old_base_is_gone: bool, ended: &dyn Fn() -> bool) -> Option<Next> {
+    fn next(&self, head: &Published, old_db_is_gone: bool, ended: &dyn Fn() -> bool) -> Option<Next> {
         let due = DueWork {
             has_ended: ended() || self.shared.failure().is_some(),
             flush: head.sources.frozen.is_some() && (!self.stuck || head.has_unmeasured_space()),
@@ -235,14 +236,14 @@ impl Maintenance<'_> {
         };
 
         next_task::choose(due, || {
-            let is_asked = old_base_is_gone && self.defragmentation.is_due(self.shared, head);
-            let begins = is_asked || (old_base_is_gone && self.defragmentation.saves_space(head, self.stuck));
+            let is_asked = old_db_is_gone && self.defragmentation.is_due(self.shared, head);
+            let begins = is_asked || (old_db_is_gone && self.defragmentation.saves_space(head, self.stuck));
             IdleWork {
                 relocate: self.relocate.next(self.shared, head, begins),
                 old_marks: self.old_marks.is_due(head),
                 recode: is_asked && self.backlog.is_due(head),
                 new_defragmentation: begins,
-                has_replaced_base: !old_base_is_gone,
+                has_replaced_db: !old_db_is_gone,
             }
         })
     }
@@ -253,7 +254,8 @@ impl Maintenance<'_> {
         if is_pinned { Garbage::Leave } else { self.defragmentation.garbage() }
     }
 
-    /// Whether a flush copies large values into base, or leaves them in their WAL segment, as a value file.
+    /// Whether a flush copies large values into the database file, or leaves them in their WAL segment, as a value
+    /// file.
     fn large_values(&self) -> LargeValues {
         let defragments = self.defragmentation.is_running() || !self.shared.defragmentations.is_empty();
         if !defragments && value_files::may_leave_values(self.shared, &self.shared.published()) {
@@ -263,10 +265,10 @@ impl Maintenance<'_> {
         }
     }
 
-    /// True if the part may not fit into the free space at once. Returns false if a defragmentation is running or would
-    /// free space: a partial flush could use up the space that its copy needs.
-    fn needs_partial_flush(&self, part: &Part) -> Result<bool, Error> {
-        if self.defragmentation.is_running() || !partial_flush::is_needed(self.shared, part)? {
+    /// True if the memtable may not fit into the free space at once. Returns false if a defragmentation is running or
+    /// would free space: a partial flush could use up the space that its copy needs.
+    fn needs_partial_flush(&self, memtable: &Memtable) -> Result<bool, Error> {
+        if self.defragmentation.is_running() || !partial_flush::is_needed(self.shared, memtable)? {
             return Ok(false);
         }
 
@@ -275,7 +277,7 @@ impl Maintenance<'_> {
     }
 
     /// Runs one step that relocates or recodes values or removes marks, and then rests. `step` returns true if it has
-    /// changed base.
+    /// changed the database file.
     fn step_in_place(&mut self, step: impl FnOnce(&mut Self) -> Result<bool, Error>) -> Result<(), Error> {
         let begun = self.shared.clock.monotonic();
         self.defragmentation.record_size(self.shared);
@@ -301,13 +303,13 @@ impl Maintenance<'_> {
     }
 
     fn remove_value_files(&self) -> Result<(), Error> {
-        if self.shared.base().value_files().remove_unpinned()? { self.update_space() } else { Ok(()) }
+        if self.shared.db().value_files().remove_unpinned()? { self.update_space() } else { Ok(()) }
     }
 
-    /// Frees the flushed parts that have no readers left. Freeing one takes tens of milliseconds. That is too long for
-    /// the committer, which would otherwise often drop the last reference.
+    /// Frees the flushed memtables that have no readers left. Freeing one takes tens of milliseconds. That is too long
+    /// for the committer, which would otherwise often drop the last reference.
     fn free_parts(&mut self) {
-        self.flushed_parts.retain(|part| Arc::strong_count(part) > 1);
+        self.flushed_memtables.retain(|memtable| Arc::strong_count(memtable) > 1);
     }
 
     /// Rechecks free space after an idle period.
@@ -331,7 +333,7 @@ impl Maintenance<'_> {
         }
 
         self.defragmentation.abandon_for_space(shared);
-        shared.publish_base(|head| head.disk.record(DiskEvent::CommitLackedSpace));
+        shared.publish_db(|head| head.disk.record(DiskEvent::CommitLackedSpace));
         shared.queue.poke();
         self.update_space()?;
         if !self.stuck {
@@ -341,19 +343,24 @@ impl Maintenance<'_> {
     }
 }
 
-/// Flushes a part in one durable commit. Then publishes the new base and removes the part, both under one lock, so that
-/// no view lacks a change.
+/// Flushes a memtable in one durable commit. Then publishes the new database file and removes the memtable, both under
+/// one lock, so that no view lacks a change.
 ///
-/// After a crash before the commit, the WAL replays the part. After the commit, its frames are no longer needed.
-pub(crate) fn flush_part(shared: &Shared, part: &Part, garbage: Garbage, values: LargeValues) -> Result<(), Error> {
+/// After a crash before the commit, the WAL replays the memtable. After the commit, its frames are no longer needed.
+pub(crate) fn flush_memtable(
+    shared: &Shared,
+    memtable: &Memtable,
+    garbage: Garbage,
+    values: LargeValues,
+) -> Result<(), Error> {
     failpoint!(Reserve, |_| Err(Error::NoSpace));
-    let base = shared.base();
-    let data = part.read();
-    let garbage = base.reserve(&data, garbage)?;
+    let db = shared.db();
+    let data = memtable.read();
+    let garbage = db.reserve(&data, garbage)?;
 
     failpoint!(Flush, Err);
     let begun = shared.clock.monotonic();
-    let report = base.flush_with(&data, garbage, values)?;
+    let report = db.flush_with(&data, garbage, values)?;
     let took = shared.clock.monotonic().saturating_sub(begun);
     shared.meters.flushed(data.changes.len(), report, took);
     drop(data);
@@ -371,12 +378,12 @@ pub(crate) fn flush_part(shared: &Shared, part: &Part, garbage: Garbage, values:
 /// then be swept beyond the compacted revision that it records, until the replay reaches the compaction in the WAL.
 /// That is safe, because the state never depends on a swept version.
 fn sweep(shared: &Shared, droppable: Revision, within: &RangeInclusive<usize>, rows: &mut usize) -> Result<(), Error> {
-    let base = shared.base();
+    let db = shared.db();
     let begun = shared.clock.monotonic();
     failpoint!(Sweep, Err);
     // If space is scarce, a smaller step may fit.
     *rows = commit_space::reserve_sweep(shared, *rows)?;
-    let report = base.sweep(droppable, *rows)?;
+    let report = db.sweep(droppable, *rows)?;
     shared.meters.swept(droppable, report, begun, shared.clock.monotonic(), shared.clock.wall_ms());
     publish(shared, |_| {})?;
 
@@ -397,12 +404,12 @@ fn next_rows(rows: usize, within: &RangeInclusive<usize>, a_part_waits: bool) ->
     next.clamp(*within.start(), *within.end())
 }
 
-/// Publishes the last commit of base, and runs `and` under the same lock.
+/// Publishes the last commit of the database file, and runs `and` under the same lock.
 fn publish(shared: &Shared, and: impl FnOnce(&mut Published)) -> Result<(), Error> {
-    let base = shared.base();
-    let reader = base.reader()?;
-    shared.publish_base(|head| {
-        head.set_base_reader(reader, &base);
+    let db = shared.db();
+    let reader = db.reader()?;
+    shared.publish_db(|head| {
+        head.set_db_reader(reader, &db);
         head.disk.record(DiskEvent::Committed);
         and(head);
     });

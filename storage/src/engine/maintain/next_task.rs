@@ -22,15 +22,15 @@ pub(super) enum Next {
     OldMarks,
     /// Measure the volume, for a parked put.
     Measure,
-    /// Copy a batch of values from this value file into base.
+    /// Copy a batch of values from this value file into the database file.
     Relocate(Position),
-    /// Begin to defragment base.
+    /// Begin to defragment the database file.
     BeginDefragmentation,
     /// A step of the running defragmentation.
     Defragmentation,
     /// A step of a scrub.
     Scrub,
-    /// Check whether the replaced base still has readers.
+    /// Check whether the replaced the database file still has readers.
     CheckOldReaders,
     End,
 }
@@ -61,7 +61,7 @@ pub(super) struct IdleWork {
     pub(super) old_marks: bool,
     pub(super) recode: bool,
     pub(super) new_defragmentation: bool,
-    pub(super) has_replaced_base: bool,
+    pub(super) has_replaced_db: bool,
 }
 
 /// Returns the first task that is due: the arms are in the order of their priority. `idle` visits every value file, so
@@ -84,7 +84,7 @@ pub(super) fn choose(due: DueWork, idle: impl FnOnce() -> IdleWork) -> Option<Ne
             IdleWork { old_marks: true, .. } => Next::OldMarks,
             IdleWork { recode: true, .. } => Next::Recode,
             IdleWork { new_defragmentation: true, .. } => Next::BeginDefragmentation,
-            IdleWork { has_replaced_base: true, .. } => Next::CheckOldReaders,
+            IdleWork { has_replaced_db: true, .. } => Next::CheckOldReaders,
             _ => return None,
         },
     })
@@ -96,7 +96,7 @@ impl Next {
         match self {
             Next::Flush => Some("flush"),
             Next::Sweep(_) => Some("sweep"),
-            Next::Retention => Some("floor"),
+            Next::Retention => Some("retention"),
             Next::Compression => Some("compression"),
             Next::Recode => Some("recode"),
             Next::OldMarks => Some("marks"),
@@ -121,13 +121,13 @@ mod tests {
             ("flush rewrite scrub policy", Some(Next::Flush)),
             ("scrub policy", Some(Next::Scrub)),
             ("policy compression sweep", Some(Next::Retention)),
-            ("compression measure floor", Some(Next::Compression)),
+            ("compression measure retention", Some(Next::Compression)),
             ("measure rewrite", Some(Next::Measure)),
             ("rewrite sweep", Some(Next::Defragmentation)),
-            ("blocked policy compression sweep floor", Some(Next::Sweep(Revision(7)))),
+            ("blocked policy compression sweep retention", Some(Next::Sweep(Revision(7)))),
             ("blocked policy compression", Some(Next::Retention)),
             ("blocked compression carry", Some(Next::Compression)),
-            ("floor carry", Some(Next::Retention)),
+            ("retention carry", Some(Next::Retention)),
             ("carry marks recode begin", Some(Next::Relocate(Position(3)))),
             ("marks recode begin", Some(Next::OldMarks)),
             ("recode begin", Some(Next::Recode)),
@@ -145,7 +145,7 @@ mod tests {
                 compression: has("compression"),
                 measurement: has("measure"),
                 sweep: has("sweep").then_some(Revision(7)),
-                oldest_retained: has("floor"),
+                oldest_retained: has("retention"),
                 is_commit_blocked: has("blocked"),
             };
             let idle = || IdleWork {
@@ -153,7 +153,7 @@ mod tests {
                 old_marks: has("marks"),
                 recode: has("recode"),
                 new_defragmentation: has("begin"),
-                has_replaced_base: has("replaced"),
+                has_replaced_db: has("replaced"),
             };
             assert_eq!(choose(due, idle), expected, "{facts}");
         }

@@ -21,20 +21,20 @@ pub(super) struct OldMarks {
 impl OldMarks {
     /// True if more marks may be outdated than a flush removes. A pin keeps them, because a backup reads them.
     pub(super) fn is_due(&self, head: &Published) -> bool {
-        let base = &head.sources.base;
-        base.may_have_backlog_of_marks() && base.marks_needed_from() > self.done_below && !head.retention.is_pinned()
+        let db = &head.sources.db;
+        db.may_have_backlog_of_marks() && db.marks_needed_from() > self.done_below && !head.retention.is_pinned()
     }
 
-    /// Removes a batch of marks. Returns true if it has changed base. Errors: `Io`, `Corrupt`.
+    /// Removes a batch of marks. Returns true if it has changed the database file. Errors: `Io`, `Corrupt`.
     pub(super) fn step(&mut self, shared: &Shared) -> Result<bool, Error> {
-        let reader = shared.view().sources.base;
+        let reader = shared.view().sources.db;
         let needed_from = reader.marks_needed_from();
         let has_backlog = reader.has_backlog_of_marks()?;
         drop(reader);
 
         if has_backlog {
             match commit_space::reserve_sweep(shared, STEP_PAGES) {
-                Ok(pages) => return shared.base().remove_outdated_marks(pages).map(|()| true),
+                Ok(pages) => return shared.db().remove_outdated_marks(pages).map(|()| true),
                 // Nobody waits for this task, so it gives way to those that free more space.
                 Err(Error::NoSpace) => {}
                 Err(error) => return Err(error),

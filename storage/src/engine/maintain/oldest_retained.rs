@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use compaction::history::Demand;
 
-use crate::db::{Base, KeptHistory};
+use crate::db::{Db, KeptHistory};
 use crate::engine::maintain::{commit_space, rest_after_step};
 use crate::engine::retention::{KeptHistoryCount, PolicyChange};
 use crate::engine::shared::Shared;
@@ -43,7 +43,7 @@ pub(super) fn follow(shared: &Shared) -> Result<(), Error> {
     if counted.upto.is_some() {
         store_count(shared)?;
     }
-    shared.publish_base(|head| head.retention.record_count(counted));
+    shared.publish_db(|head| head.retention.record_count(counted));
     if shared.published().retention.count_is_due() {
         // The count needs more steps. It takes many if no count was stored, so leave time to the clients.
         rest_after_step(shared, now);
@@ -58,13 +58,13 @@ pub(super) fn follow(shared: &Shared) -> Result<(), Error> {
 
 fn store_policy(shared: &Shared, change: &PolicyChange) -> Result<(), Error> {
     let view = shared.view();
-    let old = view.sources.base.kept();
+    let old = view.sources.db.kept();
     let kept = match change {
         PolicyChange::Keep(policy) => Some(KeptHistory::with_policy(old, policy.clone(), view.compacted)),
         PolicyChange::KeepNothing | PolicyChange::Unchanged => None,
     };
     store(shared, old, kept.as_ref())?;
-    shared.publish_base(|head| head.retention.record_stored(change));
+    shared.publish_db(|head| head.retention.record_stored(change));
     Ok(())
 }
 
@@ -72,7 +72,7 @@ fn store_policy(shared: &Shared, change: &PolicyChange) -> Result<(), Error> {
 fn drop_aged(shared: &Shared, now: Duration) -> Result<(), Error> {
     let time = shared.published().time;
     let view = shared.view();
-    let Some(old) = view.sources.base.kept() else { return Ok(()) };
+    let Some(old) = view.sources.db.kept() else { return Ok(()) };
     // The clock is read last, so that no time of a wrong clock meets the marks from after its correction.
     let oldest_ms = shared.wall_clock.confirmed_time_ago_ms(old.policy.retention);
     let is_dated = !time.awaits_correction(shared.clock.wall_ms());
@@ -81,37 +81,37 @@ fn drop_aged(shared: &Shared, now: Duration) -> Result<(), Error> {
     let mut kept = old.clone();
     kept.raise_oldest_retained(aged.unwrap_or(old.oldest_retained).min(view.compacted));
     store(shared, Some(old), Some(&kept))?;
-    shared.publish_base(|head| head.retention.record_aged(view.compacted, now));
+    shared.publish_db(|head| head.retention.record_aged(view.compacted, now));
     Ok(())
 }
 
 /// Counts the bytes of the next batch of kept versions.
 fn count(shared: &Shared) -> Result<KeptHistoryCount, Error> {
     let upto = shared.published().retention.countable();
-    let base = shared.base();
-    let is_complete = base.advance_tally(upto)?;
-    Ok(KeptHistoryCount { upto: is_complete.then_some(upto), bytes: base.tally().bytes() })
+    let db = shared.db();
+    let is_complete = db.advance_kept_size(upto)?;
+    Ok(KeptHistoryCount { upto: is_complete.then_some(upto), bytes: db.kept_size().bytes() })
 }
 
 /// Stores the count, so that the next start need not repeat it. Does nothing while space is scarce, because flushes
 /// need it.
 fn store_count(shared: &Shared) -> Result<(), Error> {
-    let base = shared.base();
+    let db = shared.db();
     let lacks_space = shared.published().disk.puts_lack_space();
-    if !lacks_space && base.store_tally()? { publish(shared, &base) } else { Ok(()) }
+    if !lacks_space && db.store_kept_size()? { publish(shared, &db) } else { Ok(()) }
 }
 
 /// Drops the oldest versions of the busiest range, and records the loss.
 fn drop_demanded(shared: &Shared, demand: Demand) -> Result<(), Error> {
     let head = shared.published();
-    let reader = head.sources.base.clone();
+    let reader = head.sources.db.clone();
     let upto = head.retention.countable();
     drop(head);
     let Some(kept) = reader.kept() else { return Ok(()) };
 
-    let tally = shared.base().tally();
-    let before = tally.bytes();
-    let (range, step_bytes) = tally.busiest(demand, kept.busy_gaps());
+    let kept_size = shared.db().kept_size();
+    let before = kept_size.bytes();
+    let (range, step_bytes) = kept_size.busiest(demand, kept.busy_gaps());
     let begins = kept.begins_of(&range, demand.versions);
     let (target, _) = reader.revision_that_frees(step_bytes, &range, demand.versions, begins, upto)?;
     let below = if demand.versions == OldVersions::Deleted && range == KeyRange::all() {
@@ -134,7 +134,7 @@ fn drop_demanded(shared: &Shared, demand: Demand) -> Result<(), Error> {
     }
 
     // Publishing the count wakes the callers that wait for the sweep. They must find the loss, so it is recorded first.
-    shared.publish_base(|head| head.retention.record_count(counted));
+    shared.publish_db(|head| head.retention.record_count(counted));
     Ok(())
 }
 
@@ -144,12 +144,12 @@ fn drop_demanded(shared: &Shared, demand: Demand) -> Result<(), Error> {
 /// If space is short, this takes several small commits. They share one target, because choosing a target costs more
 /// than a commit. A flush or a stop ends the loop, so either waits for one commit only.
 fn widen_gap(shared: &Shared, range: &KeyRange, versions: OldVersions, target: Revision) -> Result<Revision, Error> {
-    let base = shared.base();
+    let db = shared.db();
     let mut rows_left = small!(STEP_ROWS, 2);
     let mut rows = commit_space::reserve_sweep(shared, rows_left)?;
     loop {
-        let begins = base.widen_busy_gap(range, versions, target, rows)?;
-        publish(shared, &base)?;
+        let begins = db.widen_busy_gap(range, versions, target, rows)?;
+        publish(shared, &db)?;
 
         rows_left -= rows;
         let head = shared.published();
@@ -171,16 +171,16 @@ fn store(shared: &Shared, old: Option<&KeptHistory>, kept: Option<&KeptHistory>)
     if kept == old {
         return Ok(());
     }
-    let base = shared.base();
-    base.reserve_sweep(1)?;
-    base.set_kept(kept)?;
-    publish(shared, &base)
+    let db = shared.db();
+    db.reserve_sweep(1)?;
+    db.set_kept(kept)?;
+    publish(shared, &db)
 }
 
-fn publish(shared: &Shared, base: &Base) -> Result<(), Error> {
-    let reader = base.reader()?;
-    shared.publish_base(|head| {
-        head.set_base_reader(reader, base);
+fn publish(shared: &Shared, db: &Db) -> Result<(), Error> {
+    let reader = db.reader()?;
+    shared.publish_db(|head| {
+        head.set_db_reader(reader, db);
         if head.sources.frozen.is_none() {
             head.disk.record(DiskEvent::Committed);
         }

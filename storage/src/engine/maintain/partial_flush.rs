@@ -1,8 +1,8 @@
-//! Flushes a part in several commits if the volume lacks the space for its worst case.
+//! Flushes a memtable in several commits if the volume lacks the space for its worst case.
 //!
 //! Other programs can fill the volume while many changes are in memory. Each commit then takes the oldest frames that
 //! fit, and the rest stays frozen. The next commit measures the volume again. It usually finds as much space as before:
-//! the estimate is an upper bound, redb reuses the pages that earlier commits have replaced, and the log is trimmed.
+//! the estimate is an upper bound, redb reuses the pages that earlier commits have replaced, and the WAL is trimmed.
 
 use std::sync::Arc;
 
@@ -10,28 +10,28 @@ use crate::db::Garbage;
 use crate::engine::maintain::commit_space::{budget, usable_bytes};
 use crate::engine::shared::Shared;
 use crate::memtable::cuts::Cut;
-use crate::memtable::{Part, PartData};
+use crate::memtable::{Memtable, MemtableData};
 use crate::model::error::Error;
 
-/// True if the part may be too large for one commit. Errors: `Io`.
-pub(super) fn is_needed(shared: &Shared, part: &Part) -> Result<bool, Error> {
+/// True if the memtable may be too large for one commit. Errors: `Io`.
+pub(super) fn is_needed(shared: &Shared, memtable: &Memtable) -> Result<bool, Error> {
     let usable = usable_bytes(shared)?;
-    Ok(shared.base().worst_flush_bytes(&part.read()) > budget(usable))
+    Ok(shared.db().worst_flush_bytes(&memtable.read()) > budget(usable))
 }
 
-/// Flushes the oldest frames of the frozen part that fit, or all of them. Errors: `NoSpace` if not even those before
-/// the first cut fit, with nothing written; `Io`, `Corrupt`.
-pub(super) fn flush_oldest(shared: &Shared, part: &Part) -> Result<(), Error> {
+/// Flushes the oldest frames of the frozen memtable that fit, or all of them. Errors: `NoSpace` if not even those
+/// before the first cut fit, with nothing written; `Io`, `Corrupt`.
+pub(super) fn flush_oldest(shared: &Shared, memtable: &Memtable) -> Result<(), Error> {
     failpoint!(Reserve, |_| Err(Error::NoSpace));
-    let base = shared.base();
-    let whole = part.read();
-    let oldest = choose_cut(shared, &whole)?.map(|cut| (whole.before(cut), Arc::new(Part::from(whole.after(cut)))));
+    let db = shared.db();
+    let whole = memtable.read();
+    let oldest = choose_cut(shared, &whole)?.map(|cut| (whole.before(cut), Arc::new(Memtable::from(whole.after(cut)))));
     let flushed = oldest.as_ref().map_or(&*whole, |(before, _)| before);
 
     failpoint!(Flush, Err);
     let begun = shared.clock.monotonic();
-    base.allocate_nothing_ahead();
-    let report = base.flush(flushed, Garbage::Leave)?;
+    db.allocate_nothing_ahead();
+    let report = db.flush(flushed, Garbage::Leave)?;
     shared.meters.flushed(flushed.changes.len(), report, shared.clock.monotonic().saturating_sub(begun));
     drop(whole);
 
@@ -42,19 +42,20 @@ pub(super) fn flush_oldest(shared: &Shared, part: &Part) -> Result<(), Error> {
     Ok(())
 }
 
-/// The cut up to which the part is flushed; `None` for the whole part. Each try doubles the frames, so the cost follows
-/// from what fits, and not from the size of the part.
-fn choose_cut<'p>(shared: &Shared, part: &'p PartData) -> Result<Option<&'p Cut>, Error> {
-    let base = shared.base();
+/// The cut up to which the memtable is flushed; `None` for the whole memtable. Each try doubles the frames, so the cost
+/// follows from what fits, and not from the size of the memtable.
+fn choose_cut<'p>(shared: &Shared, memtable: &'p MemtableData) -> Result<Option<&'p Cut>, Error> {
+    let db = shared.db();
     let free = usable_bytes(shared)?;
     let needed_up_to = |cut: Option<&Cut>| match cut {
-        Some(cut) => base.measured_flush_bytes(&part.before(cut)),
-        None => base.measured_flush_bytes(part),
+        Some(cut) => db.measured_flush_bytes(&memtable.before(cut)),
+        None => db.measured_flush_bytes(memtable),
     };
 
     // The ballast has grown for the large frames. Smaller commits before them could take that space.
     let limits = shared.published().disk.limits();
-    if let Some(cut) = part.cut_behind_large_frames(limits.frame_changes_max).map(|number| part.cuts.get(number))
+    if let Some(cut) =
+        memtable.cut_behind_large_frames(limits.frame_changes_max).map(|number| memtable.cuts.get(number))
         && needed_up_to(cut)? + limits.for_sweep <= free
     {
         return Ok(cut);
@@ -63,7 +64,7 @@ fn choose_cut<'p>(shared: &Shared, part: &'p PartData) -> Result<Option<&'p Cut>
     let mut fitting = None;
     let mut cuts = 1;
     loop {
-        let cut = part.cuts.get(cuts - 1);
+        let cut = memtable.cuts.get(cuts - 1);
         let needed = needed_up_to(cut)?;
         if needed > budget(free) {
             return match fitting {

@@ -1,14 +1,15 @@
-//! The scrub rereads base and the log from disk to find corruption, one step per request.
+//! The scrub rereads the database file and the WAL from disk to find corruption, one step per request.
 //!
 //! The maintenance thread scrubs between flushes, so no commit runs meanwhile. The caller sets the pace.
 //!
-//! A corrupt page ends the writes. Corruption that a reader of base would not notice ends the keyspace. Other
-//! corruption is only reported:
+//! A corrupt page ends the writes. Corruption that a reader of the database file would not notice ends the keyspace.
+//! Other corruption is only reported:
 //!
 //! - A row that is altered but in its place: every read of the row fails.
-//! - A flushed frame of the log: only values that base points to are read again, and base's scrub checks those.
+//! - A flushed frame of the WAL: only values that database file points to are read again, and the database file's scrub
+//!   checks those.
 //! - An unflushed frame: its changes are still in memory, so the scrub requests a flush. Until the next start
-//!   no value is left in the log.
+//!   no value is left in the WAL.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::engine::shared::Shared;
 use crate::model::error::Error;
 use crate::model::reply::ScrubStep;
 use crate::model::types::Position;
-use crate::wal::{LogCorruption, LogScrub};
+use crate::wal::{WalCorruption, WalScrub};
 
 /// The pause between two checks that the database file is in its place.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -24,80 +25,79 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// The maintenance thread's scrub state.
 #[derive(Debug, Default)]
 pub(crate) struct ScrubRun {
-    /// None if the log is not on this disk.
-    log: Option<LogScrub>,
-    /// Base is finished; the next step reads the log.
-    at_log: bool,
+    /// None if the WAL is not on this disk.
+    wal: Option<WalScrub>,
+    /// The database file is finished; the next step reads the WAL.
+    at_wal: bool,
     /// When the database file was last looked at, on the monotonic clock.
     looked: Duration,
 }
 
 impl ScrubRun {
-    pub(crate) fn new(log: Option<LogScrub>) -> ScrubRun {
-        ScrubRun { log, ..ScrubRun::default() }
+    pub(crate) fn new(wal: Option<WalScrub>) -> ScrubRun {
+        ScrubRun { wal, ..ScrubRun::default() }
     }
 
     /// Errors: `Corrupt` if a single node's database file takes no more commits. A member goes on until its next
     /// commit, so that the leader can choose when it steps out for a snapshot.
     pub(crate) fn check_file(&mut self, shared: &Shared) -> Result<(), Error> {
-        let base = shared.base();
+        let db = shared.db();
         let now = shared.clock.monotonic();
         let is_due = now >= self.looked + LOOK_INTERVAL;
         if is_due {
             self.looked = now;
         }
 
-        let writable = if is_due { base.check_writable() } else { base.verdict().check_writable() };
+        let writable = if is_due { db.check_writable() } else { db.verdict().check_writable() };
         if shared.sequencer.is_shared() { Ok(()) } else { writable }
     }
 
-    /// Serves the oldest request. Errors, final: `Corrupt` and `Io` of base.
+    /// Serves the oldest request. Errors, final: `Corrupt` and `Io` of the database file.
     pub(crate) fn step(&mut self, shared: &Shared) -> Result<(), Error> {
         let Some(request) = shared.scrubs.take_first() else { return Ok(()) };
         let bytes_max = request.wanted;
-        let done = if self.at_log { Ok(self.log_step(shared, bytes_max)) } else { self.base_step(shared, bytes_max) };
+        let done = if self.at_wal { Ok(self.wal_step(shared, bytes_max)) } else { self.db_step(shared, bytes_max) };
         let fatal = done.as_ref().err().cloned();
         request.answer(done);
         fatal.map_or(Ok(()), Err)
     }
 
-    fn base_step(&mut self, shared: &Shared, bytes_max: usize) -> Result<ScrubStep, Error> {
-        let did = shared.base().scrub_step(bytes_max)?;
-        self.at_log = did.done && self.log.is_some();
+    fn db_step(&mut self, shared: &Shared, bytes_max: usize) -> Result<ScrubStep, Error> {
+        let did = shared.db().scrub_step(bytes_max)?;
+        self.at_wal = did.done && self.wal.is_some();
         Ok(ScrubStep {
             rows: did.rows,
             frames: 0,
             bytes_read: did.bytes_read,
             damage: did.damage,
-            done: did.done && !self.at_log,
+            done: did.done && !self.at_wal,
         })
     }
 
-    /// Scrubs one step of the log. Corruption is not fatal, because this process has already applied those frames.
-    fn log_step(&mut self, shared: &Shared, bytes_max: usize) -> ScrubStep {
+    /// Scrubs one step of the WAL. Corruption is not fatal, because this process has already applied those frames.
+    fn wal_step(&mut self, shared: &Shared, bytes_max: usize) -> ScrubStep {
         let (published, flushed) = {
             let head = shared.published();
-            (head.position, head.sources.base.applied().position)
+            (head.position, head.sources.db.applied().position)
         };
-        let Some(log) = &mut self.log else { return ScrubStep { done: true, ..ScrubStep::default() } };
-        let did = log.step(published, bytes_max);
-        self.at_log = !did.done;
+        let Some(wal) = &mut self.wal else { return ScrubStep { done: true, ..ScrubStep::default() } };
+        let did = wal.step(published, bytes_max);
+        self.at_wal = !did.done;
         if did.damage.iter().any(|damage| damage.upto > flushed) {
-            shared.base().value_files().close();
+            shared.db().value_files().close();
             shared.request_flush();
         }
-        let has_value_files = !shared.base().used_files().is_empty();
+        let has_value_files = !shared.db().used_files().is_empty();
         let damage = did.damage.into_iter().map(|damage| explained(damage, flushed, has_value_files)).collect();
         ScrubStep { rows: 0, frames: did.frames, bytes_read: did.bytes_read, damage, done: did.done }
     }
 }
 
-/// Adds the corrupt positions to the error, and whether base already contains them.
-fn explained(damage: LogCorruption, flushed: Position, has_value_files: bool) -> Error {
-    let LogCorruption { from, upto, error } = damage;
-    let in_base =
-        if has_value_files { "base has all of that, except for large values" } else { "base has all of that" };
-    let means = if upto <= flushed { in_base } else { "it is brought to base from memory" };
+/// Adds the corrupt positions to the error, and whether the database file already contains them.
+fn explained(damage: WalCorruption, flushed: Position, has_value_files: bool) -> Error {
+    let WalCorruption { from, upto, error } = damage;
+    let in_db = if has_value_files { "base has all of that, except for large values" } else { "base has all of that" };
+    let means = if upto <= flushed { in_db } else { "it is brought to base from memory" };
     match error {
         Error::Corrupt { place, reason } => {
             Error::Corrupt { place, reason: format!("{reason} (positions {from} to {upto}: {means})") }

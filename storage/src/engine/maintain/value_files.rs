@@ -1,4 +1,4 @@
-//! Decides whether a flush leaves large values in the WAL, and when they are relocated into base.
+//! Decides whether a flush leaves large values in the WAL, and when they are relocated into the database file.
 //!
 //! A value stays in its segment, which becomes a *value file*, only if all of these hold:
 //!
@@ -13,7 +13,7 @@
 //! |---|---|
 //! | one segment | more than half of it is unused |
 //! | the last segment of a load | more than 8 MiB of it are unused: it may have been grown for more |
-//! | all segments | the volume is getting full: base reuses its free pages, a segment cannot |
+//! | all segments | the volume is getting full: the database file reuses its free pages, a segment cannot |
 //!
 //! A defragmentation copies the values itself, so with space to spare none is relocated before it.
 
@@ -49,7 +49,7 @@ impl Relocator {
             None => defragmentation_begins,
         };
         let may_try = |segment| self.attempts.get(&segment).is_none_or(|at| *at + RETRY <= shared.clock.monotonic());
-        let files = head.sources.base.used_files();
+        let files = head.sources.db.used_files();
         let last = files.newest().filter(|(segment, _)| *segment >= self.last_of_load.get());
         if let Some((segment, _)) = last {
             self.last_of_load.set(segment);
@@ -61,10 +61,10 @@ impl Relocator {
 
     /// Relocates one batch of values; false if it could not begin. Errors, final: `Io`, `Corrupt`.
     pub(super) fn step(&mut self, shared: &Shared, segment: Position) -> Result<bool, Error> {
-        let base = shared.base();
+        let db = shared.db();
         self.attempts.remove(&segment);
-        match base.plan_relocation(segment) {
-            Ok(step) => base.relocate(&step).map(|()| true),
+        match db.plan_relocation(segment) {
+            Ok(step) => db.relocate(&step).map(|()| true),
             // The scrub reports a corrupt value, and so does a defragmentation.
             Err(_) => {
                 self.attempts.insert(segment, shared.clock.monotonic());
@@ -77,9 +77,9 @@ impl Relocator {
 /// True if the volume has ample space, and relocation keeps up. A member also needs compression to be on: turning that
 /// off must lead back to a format that 0.2.0 opens.
 pub(super) fn may_leave_values(shared: &Shared, head: &Published) -> bool {
-    let files = head.sources.base.used_files();
-    let keeps_up = files.file_bytes() <= (2 * files.value_bytes()).saturating_add(head.disk.limits().log);
-    let format_allows = !shared.sequencer.is_shared() || head.sources.base.compression().is_on;
+    let files = head.sources.db.used_files();
+    let keeps_up = files.file_bytes() <= (2 * files.value_bytes()).saturating_add(head.disk.limits().wal);
+    let format_allows = !shared.sequencer.is_shared() || head.sources.db.compression().is_on;
     format_allows && keeps_up && spare_copies(head) >= Some(2)
 }
 
@@ -88,5 +88,5 @@ fn spare_copies(head: &Published) -> Option<u64> {
     let disk = &head.disk;
     let space = disk.copy_space();
     let spare = space.free.checked_sub(space.copy.saturating_add(space.flush))?;
-    spare.checked_div(disk.sizes().in_use.saturating_add(disk.limits().log))
+    spare.checked_div(disk.sizes().in_use.saturating_add(disk.limits().wal))
 }

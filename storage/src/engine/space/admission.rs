@@ -4,7 +4,7 @@ use compaction::history::Demand;
 use compaction::space::{Deficit, Remedy};
 
 use crate::engine::shared::Published;
-use crate::engine::space::{DiskCondition, LogKind};
+use crate::engine::space::{DiskCondition, WalKind};
 use crate::model::reply::DataLimit;
 
 /// A flush comes before any version is dropped if it raises the limit by this share of the slack.
@@ -55,8 +55,9 @@ impl Published {
         if may_come_free && self.alarms_end_with_space() { Admission::Waits } else { Admission::Full(self.shortage()) }
     }
 
-    /// Decides on the deletion of a range. A deletion takes space until it is swept, and the sweep needs some too. So on
-    /// a volume that other programs have filled, deletions stop short of the last bytes, and go on after a compaction.
+    /// Decides on the deletion of a range. A deletion takes space until it is swept, and the sweep needs some too. So
+    /// on a volume that other programs have filled, deletions stop short of the last bytes, and go on after a
+    /// compaction.
     pub(crate) fn admit_deletion(&self) -> Admission {
         let disk = &self.disk;
         if disk.free_without_copies() >= disk.limits().for_sweep + self.unflushed_bytes() {
@@ -90,7 +91,7 @@ impl Published {
     /// True unless an alarm depends on an operator or on other members.
     fn alarms_end_with_space(&self) -> bool {
         let limits = &self.disk.limits();
-        let is_own = self.disk.has(DiskCondition::Alarm) && !limits.is_sticky && limits.log_kind == LogKind::Local;
+        let is_own = self.disk.has(DiskCondition::Alarm) && !limits.is_sticky && limits.wal_kind == WalKind::Local;
         self.alarms_asked_for.is_empty() && self.alarms.len() == usize::from(is_own)
     }
 
@@ -144,12 +145,12 @@ impl Published {
 
     /// The growth of the data limit once the deletions in memory are flushed, and need their reserve no more.
     fn limit_gain_by_flush(&self) -> u64 {
-        self.disk.limit_gain(self.sources.parts().map(|part| part.read().reserved_bytes).sum())
+        self.disk.limit_gain(self.sources.memtables().map(|memtable| memtable.read().reserved_bytes).sum())
     }
 
     fn deficit_of(&self, lacking: u64, unflushed: u64) -> Option<Deficit> {
         // The sweep visits only flushed changes.
-        let awaits_flush = self.sources.base.applied().revision < self.compacted;
+        let awaits_flush = self.sources.db.applied().revision < self.compacted;
         (lacking > 0).then(|| Deficit {
             lacking,
             unflushed,
@@ -176,7 +177,7 @@ impl Published {
 
     /// The estimated page bytes of the changes in memory.
     pub(crate) fn unflushed_bytes(&self) -> u64 {
-        self.sources.parts().map(|part| part.read().page_bytes).sum()
+        self.sources.memtables().map(|memtable| memtable.read().page_bytes).sum()
     }
 
     /// All bytes that count against the limit.

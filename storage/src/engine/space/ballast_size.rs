@@ -1,9 +1,9 @@
 //! Enlarges the ballast while it is too small for the flush of the changes in memory.
 //!
-//! Flushes take whole frames, in order. If other programs filled the volume and one frame did not fit, no later deletion
-//! would ever be flushed.
+//! Flushes take whole frames, in order. If other programs filled the volume and one frame did not fit, no later
+//! deletion would ever be flushed.
 
-use crate::db::{COMMIT_BYTES, worst_part_bytes};
+use crate::db::{COMMIT_BYTES, worst_memtable_bytes};
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::DiskEvent;
 use crate::fs::Volume;
@@ -53,22 +53,22 @@ pub(super) fn restore(shared: &Shared, volume: Volume) {
 /// A partial flush frees no log before it has passed a whole segment. The usual ballast bridges one of the usual
 /// length.
 fn grown_segment_bytes(shared: &Shared) -> u64 {
-    shared.base().value_files().open_files().grown_len().saturating_sub(LONG * SEGMENT_BYTES)
+    shared.db().value_files().open_files().grown_len().saturating_sub(LONG * SEGMENT_BYTES)
 }
 
 /// The worst case of all flushes, if a frame is large: those before it could take its space. Otherwise small commits
-/// reuse their pages, and need only the growth that trimming the log does not make up for.
+/// reuse their pages, and need only the growth that trimming the WAL does not make up for.
 fn extra_bytes(head: &Published) -> u64 {
     let mut has_large_frame = false;
     let mut worst = 0;
     let mut growth = 0;
-    for part in head.sources.parts() {
-        let part = part.read();
-        has_large_frame |= part.cut_behind_large_frames(head.disk.limits().frame_changes_max).is_some();
+    for memtable in head.sources.memtables() {
+        let memtable = memtable.read();
+        has_large_frame |= memtable.cut_behind_large_frames(head.disk.limits().frame_changes_max).is_some();
 
-        let rows = part.keys.len() + part.leases.len() + part.lease_keys.len();
-        worst += worst_part_bytes(rows, 0).min(head.disk.sizes().base_bytes + COMMIT_BYTES) + 2 * part.page_bytes;
-        growth += part.page_bytes.saturating_sub(part.log_bytes as u64);
+        let rows = memtable.keys.len() + memtable.leases.len() + memtable.lease_keys.len();
+        worst += worst_memtable_bytes(rows, 0).min(head.disk.sizes().db_bytes + COMMIT_BYTES) + 2 * memtable.page_bytes;
+        growth += memtable.page_bytes.saturating_sub(memtable.log_bytes as u64);
     }
     if has_large_frame { worst } else { growth.saturating_sub(head.disk.limits().for_sweep) }
 }

@@ -1,13 +1,14 @@
-//! Owns the state of the disk: limits, sizes, conditions and the writes that wait. Only the `note_` methods change them.
+//! Owns the state of the disk: limits, sizes, conditions and the writes that wait. Only the `note_` methods change
+//! them.
 //!
 //! Every figure that follows from them is computed when it is asked.
 
 use compaction::space::CopySpace;
 
-use crate::db::{Base, copy_bytes};
+use crate::db::{Db, copy_bytes};
 use crate::engine::commit::planner::SpaceRequest;
 use crate::engine::space::disk_state::{DiskCondition, DiskEvent, DiskState};
-use crate::engine::space::limits::{Limits, LogKind};
+use crate::engine::space::limits::{Limits, WalKind};
 use crate::fs::Volume;
 use crate::model::reply::DataLimit;
 use crate::model::types::{MemberId, Revision};
@@ -24,11 +25,11 @@ pub(crate) struct DiskSizes {
     pub(crate) free: u64,
     /// The free space plus the store's own files. Only other programs change it, so no flush outdates it.
     pub(crate) available: u64,
-    pub(crate) base_bytes: u64,
-    /// The estimated size of base after a defragmentation.
-    pub(crate) base_bytes_if_rewritten: u64,
+    pub(crate) db_bytes: u64,
+    /// The estimated size of the database file after a defragmentation.
+    pub(crate) db_bytes_if_rewritten: u64,
     pub(crate) log_bytes: u64,
-    /// Temporary files: a defragmentation's copy and the replaced base.
+    /// Temporary files: a defragmentation's copy and the replaced the database file.
     pub(crate) beside_bytes: u64,
     /// The count of the flushed data.
     pub(crate) in_use: u64,
@@ -70,7 +71,7 @@ pub(crate) struct DiskUse {
 
 /// The events.
 impl DiskUse {
-    pub(crate) fn new(limits: Limits, base: &Base, log_bytes: u64) -> DiskUse {
+    pub(crate) fn new(limits: Limits, db: &Db, log_bytes: u64) -> DiskUse {
         let mut disk = DiskUse {
             limits,
             sizes: DiskSizes { log_bytes, ..DiskSizes::default() },
@@ -80,7 +81,7 @@ impl DiskUse {
             refused_bytes: None,
             reviewed: Revision::default(),
         };
-        disk.record_base(base);
+        disk.record_db(db);
         disk
     }
 
@@ -88,13 +89,13 @@ impl DiskUse {
         self.state = self.state.after(event);
     }
 
-    /// Takes the figures of a commit of base.
-    pub(crate) fn record_base(&mut self, base: &Base) {
-        self.sizes.base_bytes = base.size_bytes();
-        self.sizes.base_bytes_if_rewritten = base.bytes_if_defragmented();
-        self.sizes.in_use = base.in_use_bytes();
-        self.sizes.deletions = base.deletion_bytes();
-        self.sizes.deleted = base.deleted_bytes();
+    /// Takes the figures of a commit of the database file.
+    pub(crate) fn record_db(&mut self, db: &Db) {
+        self.sizes.db_bytes = db.size_bytes();
+        self.sizes.db_bytes_if_rewritten = db.bytes_if_defragmented();
+        self.sizes.in_use = db.in_use_bytes();
+        self.sizes.deletions = db.deletion_bytes();
+        self.sizes.deleted = db.deleted_bytes();
     }
 
     pub(crate) fn on_applied(&mut self, state: &State, member: MemberId) {
@@ -102,7 +103,7 @@ impl DiskUse {
         self.is_fully_compacted = state.applied.compacted == state.applied.revision;
     }
 
-    pub(crate) fn record_log_size(&mut self, bytes: u64) {
+    pub(crate) fn record_wal_size(&mut self, bytes: u64) {
         self.sizes.log_bytes = bytes;
     }
 
@@ -110,13 +111,13 @@ impl DiskUse {
         self.sizes.beside_bytes = bytes;
     }
 
-    /// Takes the measurement that meets the requests up to `asked`. Base has not changed during it. If it has failed, the
-    /// previous one stays valid.
+    /// Takes the measurement that meets the requests up to `asked`. The database file has not changed during it. If it
+    /// has failed, the previous one stays valid.
     pub(super) fn record_measurement(&mut self, asked: u64, volume: Option<Volume>) {
         self.waits.measurements_done = asked;
         let Some(Volume { total, free }) = volume else { return };
 
-        let available = [self.sizes.base_bytes, self.sizes.beside_bytes, self.sizes.log_bytes]
+        let available = [self.sizes.db_bytes, self.sizes.beside_bytes, self.sizes.log_bytes]
             .into_iter()
             .fold(free, u64::saturating_add);
         self.sizes = DiskSizes { total, free, available, ..self.sizes };
@@ -178,7 +179,7 @@ impl DiskUse {
         self.state.has(condition)
     }
 
-    /// True if there is no space for the part that waits to be flushed.
+    /// True if there is no space for the memtable that waits to be flushed.
     pub(crate) fn is_commit_blocked(&self) -> bool {
         self.has(DiskCondition::CommitBlocked)
     }
@@ -205,8 +206,8 @@ impl DiskUse {
         DataLimit { bytes: of_volume.min(self.quota()), by_volume: of_volume < self.quota() }
     }
 
-    /// The deletions of the compacted revision stay stored until a later one is compacted. If they fill the quota, they do
-    /// not count against the put that makes that revision.
+    /// The deletions of the compacted revision stay stored until a later one is compacted. If they fill the quota, they
+    /// do not count against the put that makes that revision.
     pub(super) fn quota(&self) -> u64 {
         let is_stuck = self.is_fully_compacted && self.sizes.deleted > self.limits.quota / STUCK_SHARE;
         self.limits.quota.saturating_add(if is_stuck { self.sizes.deleted } else { 0 })
@@ -223,9 +224,10 @@ impl DiskUse {
         of_volume.min(self.quota()) - self.limit().bytes
     }
 
-    /// False for a member whose volume sets its limit. It frees no space for the quota, so that must not stop the others.
+    /// False for a member whose volume sets its limit. It frees no space for the quota, so that must not stop the
+    /// others.
     pub(super) fn may_raise_for_quota(&self) -> bool {
-        self.limits.log_kind == LogKind::Local || !self.limit().by_volume
+        self.limits.wal_kind == WalKind::Local || !self.limit().by_volume
     }
 
     /// The data limit if no other program used the volume. It does not follow the free space of the moment.
@@ -271,16 +273,16 @@ impl DiskUse {
         self.sizes.free.saturating_add(self.sizes.beside_bytes)
     }
 
-    /// True if the log should give up the files that it keeps for speed.
-    pub(crate) fn needs_log_space(&self) -> bool {
+    /// True if the WAL should give up the files that it keeps for speed.
+    pub(crate) fn needs_wal_space(&self) -> bool {
         self.is_commit_blocked()
             || self.awaits_useful_space()
-            || self.sizes.log_bytes > self.limits.log_share(self.sizes.available)
+            || self.sizes.log_bytes > self.limits.wal_share(self.sizes.available)
     }
 
     /// The space for a defragmentation.
     pub(crate) fn copy_space(&self) -> CopySpace {
         let flush = self.limits.flush_reserve(self.sizes.available);
-        CopySpace { file: self.sizes.base_bytes, copy: copy_bytes(self.sizes.in_use), free: self.sizes.free, flush }
+        CopySpace { file: self.sizes.db_bytes, copy: copy_bytes(self.sizes.in_use), free: self.sizes.free, flush }
     }
 }

@@ -1,6 +1,6 @@
 //! The free space that a store needs before it exists.
 
-use super::limits::{Limits, LogKind};
+use super::limits::{Limits, WalKind};
 use crate::memtable::cost::DELETION_BYTES;
 use crate::model::options::Options;
 
@@ -18,9 +18,9 @@ pub struct DataSize {
 
 impl DataSize {
     /// The free bytes in which a new store holds this data, and takes puts of half its memory for changes.
-    pub fn space_needed(&self, options: &Options, log: LogKind) -> u64 {
+    pub fn space_needed(&self, options: &Options, wal: WalKind) -> u64 {
         let deletions = self.versions.saturating_mul(DELETION_BYTES + KEY_BYTES);
-        let pages = self.used_bytes.saturating_add(deletions).saturating_add(options.recent_bytes as u64 / 2);
-        Limits::new(options, log).space_for(pages, 0)
+        let pages = self.used_bytes.saturating_add(deletions).saturating_add(options.memtable_bytes as u64 / 2);
+        Limits::new(options, wal).space_for(pages, 0)
     }
 }

@@ -48,7 +48,7 @@ pub(crate) use disk_state::{DiskCondition, DiskEvent};
 pub(crate) use disk_use::DiskUse;
 pub use forecast::DataSize;
 pub(crate) use limits::Limits;
-pub use limits::LogKind;
+pub use limits::WalKind;
 pub(crate) use offer::offer_space;
 
 /// The volume to measure.
@@ -69,8 +69,8 @@ impl DataVolume {
     }
 }
 
-/// Measures the volume, and changes nothing on it. Only the thread that writes base may call this: during a commit, the
-/// free space would not match the size of the file. Errors: those of the file system.
+/// Measures the volume, and changes nothing on it. Only the thread that writes the database file may call this: during
+/// a commit, the free space would not match the size of the file. Errors: those of the file system.
 pub(crate) fn measure(shared: &Shared) -> io::Result<Volume> {
     let asked = shared.published().disk.waits().measurements_asked;
     let volume = shared.volume.fs.volume(&shared.volume.path);
@@ -80,7 +80,7 @@ pub(crate) fn measure(shared: &Shared) -> io::Result<Volume> {
 
 /// Measures the volume, refills the ballast, and lets refused and parked puts go on if there is space. Runs after
 /// maintenance tasks and periodically. `beside` is the size of temporary files: a defragmentation's copy or the
-/// replaced base. Errors: `Io`, `Corrupt`.
+/// replaced the database file. Errors: `Io`, `Corrupt`.
 pub(crate) fn update(shared: &Shared, beside: u64) -> Result<(), Error> {
     shared.published().disk.record_temporary_files(beside);
     if let Ok(volume) = measure(shared) {

@@ -82,7 +82,7 @@ impl WatchStream {
         }
         inner.behind -= dead.len();
         for id in dead {
-            self.mailbox.push(inner, WatchMessage::Compacted { id, floor: compacted });
+            self.mailbox.push(inner, WatchMessage::Compacted { id, compacted });
         }
     }
 

@@ -170,7 +170,7 @@ fn previous(sources: &Sources, compacted: Revision, change: &Change) -> Result<O
 
     match sources.get_live(&change.key, RevisionPair::last_of(main))? {
         None => Ok(None),
-        Some(FoundVersion::Recent(change)) => Ok(Some(change)),
+        Some(FoundVersion::Memtables(change)) => Ok(Some(change)),
         Some(found) => {
             let kv = sources.key_value(&found)?;
             let kind = ChangeKind::Put {

@@ -124,7 +124,7 @@ impl RevisionReader {
     pub fn next_piece(&mut self) -> Result<Vec<Arc<Event>>, Error> {
         let view = self.shared.view();
         if view.compacted > self.needed {
-            return Err(Error::Compacted { asked: self.needed.0, floor: view.compacted.0 });
+            return Err(Error::Compacted { asked: self.needed.0, compacted: view.compacted.0 });
         }
 
         let mut events = Vec::new();

@@ -174,7 +174,7 @@ pub enum WatchMessage {
         /// The watch.
         id: WatchId,
         /// The compacted revision: the lowest at which a new watch can start.
-        floor: Revision,
+        compacted: Revision,
     },
     /// The keyspace ended; nothing follows.
     Ended,

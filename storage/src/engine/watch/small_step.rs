@@ -54,5 +54,5 @@ fn are_cheap_to_deliver(changes: &[Arc<Change>], view: &View, registry: &Watcher
 
 fn has_previous_on_disk(change: &Change, view: &View) -> bool {
     let before = RevisionPair::last_of(Revision(change.at.main.0 - 1));
-    !change.creates_key() && view.sources.parts().all(|part| part.get(&change.key, before).is_none())
+    !change.creates_key() && view.sources.memtables().all(|memtable| memtable.get(&change.key, before).is_none())
 }

@@ -169,7 +169,7 @@ impl File for SimFile {
         let mut state = lock(&self.state);
         let met = state.begin(Op::Sync, &self.path, 0)?;
         if met == Some(FaultKind::Partial) {
-            lock(&self.node).lose_part(&mut state.random);
+            lock(&self.node).lose_memtable(&mut state.random);
             return Err(fault::error_of(FaultKind::Partial));
         }
         let mut node = lock(&self.node);

@@ -104,9 +104,9 @@ impl FileNode {
     }
 
     /// Simulates a failed sync: a random part reaches the disk, but all changes are marked clean.
-    pub(super) fn lose_part(&mut self, random: &mut Prng) {
+    pub(super) fn lose_memtable(&mut self, random: &mut Prng) {
         let changes = std::mem::take(&mut self.unsynced);
-        apply_part(&mut self.durable, &changes, CrashStyle::Sectors, false, random);
+        apply_memtable(&mut self.durable, &changes, CrashStyle::Sectors, false, random);
     }
 
     /// The file after a power cut; `torn` if the disk can lose physical sectors.
@@ -116,7 +116,7 @@ impl FileNode {
             CrashStyle::KeepAll => self.live.clone(),
             CrashStyle::Sectors | CrashStyle::Pages | CrashStyle::HeaderBytes => {
                 let mut image = self.durable.clone();
-                apply_part(&mut image, &self.unsynced, style, torn, random);
+                apply_memtable(&mut image, &self.unsynced, style, torn, random);
                 if torn {
                     lose_sectors(&mut image, &self.unsynced, random);
                 }
@@ -146,7 +146,7 @@ fn take_over(disk: &mut Image, live: &Image, changes: &[Unsynced]) {
 
 /// Applies a random part of `changes`. With `torn`, direct writes are applied in whole physical sectors; `lose_sectors`
 /// simulates a partly written one.
-fn apply_part(image: &mut Image, changes: &[Unsynced], style: CrashStyle, torn: bool, random: &mut Prng) {
+fn apply_memtable(image: &mut Image, changes: &[Unsynced], style: CrashStyle, torn: bool, random: &mut Prng) {
     // The share that survives varies from file to file.
     let percent = [0, 10, 50, 50, 90, 100].get(pick(random, 6)).copied().unwrap_or(50);
     let sector = |at: u64| match style {

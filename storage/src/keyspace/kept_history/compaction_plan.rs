@@ -1,8 +1,8 @@
 //! Decides how much kept history outlives a compaction of a server.
 //!
 //! A compaction keeps history only if it is routine, or if the operator has asked for that. Routine are the compactions
-//! of a Kubernetes store that nobody means as an erasure: the apiserver's own, and the server's automatic ones. Even those
-//! keep no plaintext that `plaintext.rs` finds.
+//! of a Kubernetes store that nobody means as an erasure: the apiserver's own, and the server's automatic ones. Even
+//! those keep no plaintext that `plaintext.rs` finds.
 //!
 //! The member that gets the request decides, and logs the outcome as `Forget` commands. So all members and every replay
 //! drop the same, and `apply` needs no settings. Those commands precede or replace the `Compact`, so a crash never
@@ -57,7 +57,7 @@ pub struct CompactionPlan {
     /// The folders with plaintext, each with the revision at which its kept history will begin, in ascending order.
     plaintext: Vec<(KeyRange, Revision)>,
     last_step: LastStep,
-    /// What the log should tell once it is done.
+    /// What the WAL should tell once it is done.
     losses: Vec<HistoryLoss>,
 }
 
@@ -98,7 +98,7 @@ impl Keyspace {
         }
 
         let view = self.uneven_history();
-        let has_kept_history = view.floor() < compacted;
+        let has_kept_history = view.oldest_retained() < compacted;
         let keeps_history = rule.always_keeps_history
             || match cause {
                 CompactionCause::Client => is_announced(&view, revision)?,
@@ -134,7 +134,7 @@ impl CompactionPlan {
     ) -> Result<(), Error> {
         for (last, folder) in folders {
             // In a cluster without encryption, most compactions move the same gap. Only the first is news.
-            let is_news = last <= compacted || view.floor_of(&folder) == view.floor();
+            let is_news = last <= compacted || view.oldest_retained_of(&folder) == view.oldest_retained();
             let range = KeyRange::prefix(Key::new(folder)?);
             if is_news {
                 self.losses.push(loss(range.clone(), last.max(compacted), LossCause::Plaintext));
@@ -172,8 +172,8 @@ impl CompactionPlan {
             LastStep::Forget(range) => send(Command::Forget(range, revision.0)).await?.map(|(begins, _)| begins),
             LastStep::Erase | LastStep::EraseAgain => match send(Command::Forget(KeyRange::all(), revision.0)).await? {
                 // Another compaction has come first.
-                Ok((floor, false)) if matches!(last_step, LastStep::Erase) => {
-                    return Err(Error::Compacted { asked: revision.0, floor: floor.0 });
+                Ok((compacted, false)) if matches!(last_step, LastStep::Erase) => {
+                    return Err(Error::Compacted { asked: revision.0, compacted: compacted.0 });
                 }
                 erased => erased.map(|_| keyspace.revision()),
             },

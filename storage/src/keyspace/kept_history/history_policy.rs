@@ -15,12 +15,13 @@ impl Keyspace {
     /// in the range with the most bytes, the last versions of deleted keys last, and never a small reserve. Such a put
     /// waits, and later writes pass it unless they concern its keys or its lease.
     ///
-    /// The directory stores the policy until the next call, and meanwhile has format 5 or later. Blocks until the policy is
-    /// durable. Errors: `NoSpace`, and the policy takes effect once there is space; the error that ended the keyspace.
+    /// The directory stores the policy until the next call, and meanwhile has format 5 or later. Blocks until the
+    /// policy is durable. Errors: `NoSpace`, and the policy takes effect once there is space; the error that ended the
+    /// keyspace.
     pub fn keep_history(&self, policy: Option<HistoryPolicy>) -> Result<(), Error> {
         let shared = &self.inner.shared;
-        shared.publish_base(|head| head.retention.ask_for(policy));
-        shared.wait_for_base(|head| {
+        shared.publish_db(|head| head.retention.ask_for(policy));
+        shared.wait_for_db(|head| {
             if !head.retention.policy_waits() || shared.test_turns.is_by_turns() {
                 return Some(Ok(()));
             }
@@ -29,8 +30,8 @@ impl Keyspace {
     }
 
     /// Ends the kept history of `range` below `upto`, or below the compacted revision if that is higher. To hide those
-    /// versions from `range` and from watches too, it compacts up to `upto`: [`crate::HistoryView::last_replaced`] gives
-    /// the least revision that hides all old versions. `wait_swept` waits for their removal, and
+    /// versions from `range` and from watches too, it compacts up to `upto`: [`crate::HistoryView::last_replaced`]
+    /// gives the least revision that hides all old versions. `wait_swept` waits for their removal, and
     /// [`Keyspace::erase_forgotten`] takes their bytes out of the files.
     ///
     /// Begins when it is polled. Replies with the compacted revision. Errors: `Future`.

@@ -30,7 +30,7 @@ pub struct HistoryView {
     keyspace: Keyspace,
     sources: Sources,
     retained: OldestRetained,
-    quiet_floor: Revision,
+    oldest_retained_if_quiet: Revision,
     current: Revision,
     bytes_max: u64,
     time: StoreTime,
@@ -72,15 +72,15 @@ impl Keyspace {
     /// skipped and forgotten keys lack versions above that revision.
     pub fn history(&self) -> HistoryView {
         let mut view = self.uneven_history();
-        view.retained.of_all_keys = view.even_floor();
+        view.retained.of_all_keys = view.oldest_retained_of_all();
         view.retained.gaps.retain(|gap| gap.begins > view.retained.of_all_keys);
         view
     }
 
     /// The same, as far back as any key has kept history. When space is short, the keys that change most lose their
-    /// kept history first. Reads below [`HistoryView::even_floor`] leave those keys out, so ask [`HistoryView::gaps`]
-    /// for them. A gap that [keeps its deletions](HistoryGap::keeps_deletions) still shows those, and the version
-    /// before each.
+    /// kept history first. Reads below [`HistoryView::oldest_retained_of_all`] leave those keys out, so ask
+    /// [`HistoryView::gaps`] for them. A gap that [keeps its deletions](HistoryGap::keeps_deletions) still shows those,
+    /// and the version before each.
     #[doc(hidden)]
     pub fn uneven_history(&self) -> HistoryView {
         let head = self.inner.shared.published();
@@ -88,7 +88,7 @@ impl Keyspace {
             .retention
             .kept()
             .map_or(OldestRetained::even(head.compacted), |kept| kept.oldest_retained_by_key(head.compacted));
-        retained.gaps.extend(head.sources.parts().flat_map(|part| part.read().forgotten.clone()));
+        retained.gaps.extend(head.sources.memtables().flat_map(|memtable| memtable.read().forgotten.clone()));
         let of_all_keys = retained.gaps.iter().filter(|gap| !gap.is_busy && gap.range == KeyRange::all());
         retained.of_all_keys =
             of_all_keys.map(|gap| gap.begins).fold(retained.of_all_keys.max(Revision::FIRST), Revision::max);
@@ -96,7 +96,7 @@ impl Keyspace {
         HistoryView {
             keyspace: self.unowned(),
             sources: head.sources.clone(),
-            quiet_floor: retained.of_all_keys,
+            oldest_retained_if_quiet: retained.of_all_keys,
             retained,
             current: head.revision,
             time: head.time,
@@ -107,18 +107,23 @@ impl Keyspace {
 
 impl HistoryView {
     /// The oldest retained revision: the lowest that this view can read.
-    pub fn floor(&self) -> Revision {
+    pub fn oldest_retained(&self) -> Revision {
         self.retained.of_all_keys
     }
 
     /// The lowest revision at which no key has lost its kept history for being busy.
-    pub fn even_floor(&self) -> Revision {
-        self.retained.gaps.iter().filter(|gap| gap.is_busy).map(|gap| gap.begins).fold(self.floor(), Revision::max)
+    pub fn oldest_retained_of_all(&self) -> Revision {
+        self.retained
+            .gaps
+            .iter()
+            .filter(|gap| gap.is_busy)
+            .map(|gap| gap.begins)
+            .fold(self.oldest_retained(), Revision::max)
     }
 
     /// The oldest retained revision of `Keyspace::uneven_history`.
-    pub fn quiet_floor(&self) -> Revision {
-        self.quiet_floor
+    pub fn oldest_retained_if_quiet(&self) -> Revision {
+        self.oldest_retained_if_quiet
     }
 
     /// The time from which on the kept history is there if it begins at this revision, in milliseconds since 1970. For
@@ -128,7 +133,7 @@ impl HistoryView {
     }
 
     /// The lowest revision at which this key can be read.
-    pub fn floor_of(&self, key: &[u8]) -> Revision {
+    pub fn oldest_retained_of(&self, key: &[u8]) -> Revision {
         self.retained.complete_from(key)
     }
 
@@ -139,7 +144,7 @@ impl HistoryView {
 
     /// The bytes of old versions in the database file, and the limit for the compacted ones among them.
     pub fn bytes(&self) -> (u64, u64) {
-        (self.sources.base.old_bytes(), self.bytes_max)
+        (self.sources.db.old_bytes(), self.bytes_max)
     }
 
     /// The gap of a key among the leases or events of a cluster beside `/registry/`. `gaps` lacks these routine ones.
@@ -147,7 +152,7 @@ impl HistoryView {
     pub fn cluster_gap(&self, key: &[u8]) -> Option<HistoryGap> {
         let skips = &self.retained.clusters;
         let folder = KeyRange::prefix(Key::copy_of(skips.folder_of(key)?).ok()?);
-        (skips.begins > self.floor()).then(|| HistoryGap::new(folder, skips.begins))
+        (skips.begins > self.oldest_retained()).then(|| HistoryGap::new(folder, skips.begins))
     }
 
     /// The gaps that meet a range.
@@ -159,7 +164,7 @@ impl HistoryView {
     /// Checks that a revision can be read. Errors: `Compacted`, with the oldest retained revision; `Future`; `Stopped`.
     pub fn check(&self, revision: Revision) -> Result<(), Error> {
         self.keyspace.check_open()?;
-        check_at(At::Revision(revision.0), self.floor(), self.current)
+        check_at(At::Revision(revision.0), self.oldest_retained(), self.current)
     }
 
     /// The revision at a time, in milliseconds since 1970. It has no change after that time, and may lack those of the
@@ -175,7 +180,7 @@ impl HistoryView {
     /// any other time. For a few seconds after the clock is set back, that concerns all times.
     pub fn undated_at(&self, time_ms: u64) -> Result<Option<RangeInclusive<Revision>>, Error> {
         if self.awaits_correction() {
-            return self.keyspace.check_open().map(|()| Some(self.floor()..=self.current));
+            return self.keyspace.check_open().map(|()| Some(self.oldest_retained()..=self.current));
         }
         self.keyspace.while_open(|| self.sources.undated_at(time_ms, self.current))
     }
@@ -222,7 +227,7 @@ impl HistoryView {
     fn readable(&self, found: FoundVersion, at: Revision) -> Result<Option<PastVersion>, Error> {
         // In a gap, the key may have lived again after a deletion that is still stored.
         let may_be_outdated =
-            found.is_tombstone() && found.revision_pair().main < at && at < self.floor_of(found.key());
+            found.is_tombstone() && found.revision_pair().main < at && at < self.oldest_retained_of(found.key());
         if may_be_outdated { Ok(None) } else { self.retained(found, at) }
     }
 
@@ -272,13 +277,13 @@ impl HistoryView {
             };
             let start = range.start.bytes();
             let end = end_of(range);
-            self.sources.base.each_version(start, end.as_deref(), &mut |key, version| meet(key, version.at))?;
-            for part in self.sources.parts() {
+            self.sources.db.each_version(start, end.as_deref(), &mut |key, version| meet(key, version.at))?;
+            for memtable in self.sources.memtables() {
                 let mut next = Some(start.clone());
                 while let Some(start) = next {
-                    let scanned = part.scan(&start, end.as_deref(), RevisionPair::MAX, STEP_KEYS);
+                    let scanned = memtable.scan(&start, end.as_deref(), RevisionPair::MAX, STEP_KEYS);
                     for newest in &scanned.found {
-                        part.revision_pairs_of(&newest.key).into_iter().try_for_each(|at| meet(&newest.key, at))?;
+                        memtable.revision_pairs_of(&newest.key).into_iter().try_for_each(|at| meet(&newest.key, at))?;
                     }
                     next = scanned.horizon;
                 }
@@ -307,14 +312,14 @@ impl HistoryView {
                 }
                 left > 0
             };
-            // `None` stands for base, which has the oldest changes.
-            let mut sources: Vec<_> = self.sources.parts().map(Some).chain([None]).collect();
+            // `None` stands for the database file, which has the oldest changes.
+            let mut sources: Vec<_> = self.sources.memtables().map(Some).chain([None]).collect();
             if !newest_first {
                 sources.reverse();
             }
             for source in sources {
                 let goes_on = match source {
-                    None => self.sources.base.each_in_order(window, newest_first, &mut meet)?,
+                    None => self.sources.db.each_in_order(window, newest_first, &mut meet)?,
                     Some(part) => {
                         let changes = &part.read().changes;
                         let begin =

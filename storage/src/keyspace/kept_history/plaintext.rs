@@ -32,8 +32,8 @@ pub(crate) struct PlaintextSearch {
 
 impl PlaintextSearch {
     /// The folders that still have such versions, each with the revision at which its kept history may begin, in
-    /// ascending order and at most `upto`. An interrupted search goes on at the next call. Errors: `Io`, `Corrupt`; those
-    /// of `permit`.
+    /// ascending order and at most `upto`. An interrupted search goes on at the next call. Errors: `Io`, `Corrupt`;
+    /// those of `permit`.
     pub(super) fn folders(
         &mut self,
         keyspace: &Keyspace,
@@ -62,8 +62,8 @@ impl PlaintextSearch {
         skipped: &[Key],
         keeps_secrets: bool,
     ) -> Result<bool, Error> {
-        let floor = RevisionPair::last_of(view.floor());
-        let behind = self.reached.map_or(floor, |reached| reached.max(floor));
+        let oldest = RevisionPair::last_of(view.oldest_retained());
+        let behind = self.reached.map_or(oldest, |reached| reached.max(oldest));
         let end = RevisionPair::last_of(upto.min(view.current()));
         if behind >= end {
             return Ok(false);
@@ -94,14 +94,14 @@ impl PlaintextSearch {
     }
 }
 
-/// The revision below which no key of the folder has any version. A busy gap does not count: it may keep the last version
-/// of a deleted key, and the other members may lack that gap.
+/// The revision below which no key of the folder has any version. A busy gap does not count: it may keep the last
+/// version of a deleted key, and the other members may lack that gap.
 fn wholly_dropped_below(view: &HistoryView, folder: &[u8]) -> Revision {
     let covers =
         |range: &KeyRange| folder.starts_with(range.start.bytes()) && *range == KeyRange::prefix(range.start.clone());
     let all = KeyRange::all();
     let covering = view.gaps(&all).filter(|gap| !gap.is_busy && covers(&gap.range));
-    covering.map(|gap| gap.begins).fold(view.floor(), Revision::max)
+    covering.map(|gap| gap.begins).fold(view.oldest_retained(), Revision::max)
 }
 
 /// True if the change at `at` ends a version whose plaintext must go: any of a guarded key, or one that it encrypts.
@@ -136,8 +136,8 @@ fn is_secret(key: &[u8]) -> bool {
 
 /// A folder that has all objects of the key's type; `None` if the key cannot be an object's.
 ///
-/// The key does not tell where the cluster's prefix ends, nor whether the object has a namespace. So the folder lacks the
-/// last two segments, unless that would leave only the first. It may be wider than the type.
+/// The key does not tell where the cluster's prefix ends, nor whether the object has a namespace. So the folder lacks
+/// the last two segments, unless that would leave only the first. It may be wider than the type.
 fn type_folder(key: &[u8]) -> Option<&[u8]> {
     if !key.starts_with(b"/") {
         return None;

@@ -82,7 +82,7 @@ impl RenewingLease {
     }
 }
 
-/// Begins with a renewal at once: the first one needs the queue and the log, and so gets the most time.
+/// Begins with a renewal at once: the first one needs the queue and the WAL, and so gets the most time.
 async fn renew(keyspace: Keyspace, lease: LeaseGrantReply, mut stopped: oneshot::Receiver<()>) -> Result<(), Error> {
     let shared = &keyspace.inner.shared;
     let timers = &keyspace.inner.timers;

@@ -208,7 +208,7 @@ impl Scan {
 
         let head = shared.published();
         if !head.renew(pin, now) {
-            return Err(Error::Compacted { asked: self.revision.0, floor: head.compacted.0 });
+            return Err(Error::Compacted { asked: self.revision.0, compacted: head.compacted.0 });
         }
         Ok(head.sources.clone())
     }

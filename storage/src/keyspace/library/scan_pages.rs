@@ -79,7 +79,7 @@ impl UnreadKeys {
 
         found.retain(|found| !found.is_tombstone());
         if self.with_values {
-            fetch_values(&sources.base, &found, &ToTheEnd)
+            fetch_values(&sources.db, &found, &ToTheEnd)
         } else {
             Ok(found.iter().map(FoundVersion::without_value).collect())
         }
@@ -99,10 +99,10 @@ impl UnreadKeys {
     fn take_last(&mut self, sources: &Sources, at: RevisionPair) -> Result<Vec<FoundVersion>, Error> {
         let end = self.end.as_deref();
         let bounds = (Bound::Included(self.start.as_ref()), end.map_or(Bound::Unbounded, Bound::Excluded));
-        let in_parts = sources.parts().filter_map(|part| {
-            part.read().keys.range::<[u8], _>(bounds).nth_back(self.page_keys).map(|(key, _)| key.clone())
+        let in_parts = sources.memtables().filter_map(|memtable| {
+            memtable.read().keys.range::<[u8], _>(bounds).nth_back(self.page_keys).map(|(key, _)| key.clone())
         });
-        let from = in_parts.chain(sources.base.key_from_end(end, self.page_keys)?).fold(self.start.clone(), Bytes::max);
+        let from = in_parts.chain(sources.db.key_from_end(end, self.page_keys)?).fold(self.start.clone(), Bytes::max);
 
         let mut found = sources.scan(&from, end, at, usize::MAX)?.found;
         found.reverse();

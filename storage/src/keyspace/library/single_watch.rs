@@ -128,8 +128,8 @@ impl Watch {
     }
 
     /// Reports progress after each `interval` without a batch. A report is a batch without events: no event up to its
-    /// revision follows. Store that revision as a bookmark, so that a watch of quiet keys can resume after a compaction.
-    /// A watch that starts in the future reports nothing until the store gets there.
+    /// revision follows. Store that revision as a bookmark, so that a watch of quiet keys can resume after a
+    /// compaction. A watch that starts in the future reports nothing until the store gets there.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -253,8 +253,8 @@ impl Watch {
                 let revisions = events.chunk_by(|one, next| one.revision() == next.revision());
                 self.received.extend(revisions.filter_map(WatchBatch::of));
             }
-            WatchMessage::Compacted { floor: compacted, .. } => {
-                self.end = Some(Error::Compacted { asked: self.next_revision.0, floor: compacted.0 });
+            WatchMessage::Compacted { compacted, .. } => {
+                self.end = Some(Error::Compacted { asked: self.next_revision.0, compacted: compacted.0 });
             }
             // After `Ended` the stream itself reports the error. Nobody asks for progress or cancels.
             _ => {}

@@ -102,7 +102,8 @@ impl KeyspaceBuilder {
     /// until a compaction, whose sweep runs in the background too.
     ///
     /// No time passes: no lease expires, and no timeout or progress event fires. Add [`clock`](KeyspaceBuilder::clock)
-    /// afterwards for a test that needs them. Only the pauses that a write waits for, as on a full store, take real time.
+    /// afterwards for a test that needs them. Only the pauses that a write waits for, as on a full store, take real
+    /// time.
     pub fn simulated_disk(self, disk: &SimFs) -> KeyspaceBuilder {
         let options = Some(self.options.unwrap_or_else(|| Options::for_volume(0)));
         KeyspaceBuilder { environment: simulated::environment(disk, &self.dir), options, ..self }
@@ -126,11 +127,11 @@ impl KeyspaceBuilder {
         KeyspaceBuilder { command_bytes: bytes, ..self }
     }
 
-    /// Limits the memory that deleted keys take until they are flushed, beyond [`Options::recent_bytes`]. A key counts 288
-    /// bytes and its length, and more with a lease or `prev_kv`. The default is 1 GiB.
+    /// Limits the memory that deleted keys take until they are flushed, beyond [`Options::memtable_bytes`]. A key
+    /// counts 288 bytes and its length, and more with a lease or `prev_kv`. The default is 1 GiB.
     ///
-    /// A larger deletion, transaction or revocation is refused with the [number of keys that fit](Error::deletable_keys).
-    /// A larger lease that expires loses its keys over several revisions.
+    /// A larger deletion, transaction or revocation is refused with the [number of keys that
+    /// fit](Error::deletable_keys). A larger lease that expires loses its keys over several revisions.
     pub fn deletion_bytes(self, bytes: usize) -> KeyspaceBuilder {
         KeyspaceBuilder { deletion_bytes: bytes, ..self }
     }
@@ -140,7 +141,8 @@ impl KeyspaceBuilder {
     ///
     /// - Age includes the time for which the directory was closed. A retention of zero keeps only current values.
     /// - The revisions that an open watch has yet to read stay.
-    /// - A full store is compacted early, as far as the waiting puts need. The last second always stays. Puts wait up to
+    /// - A full store is compacted early, as far as the waiting puts need. The last second always stays. Puts wait up
+    ///   to
     ///   3 seconds for a watch or a list that needs the revisions in their way, which then ends with `Compacted`.
     ///
     /// [`Keyspace::auto_compaction_stats`] reports the work.

@@ -59,7 +59,7 @@ impl KeyspaceInner {
         self.is_closed.store(true, Ordering::SeqCst);
         // Nothing may be written after the lock is released, not even by redb on drop. Every commit is already
         // complete.
-        self.shared.base().halt();
+        self.shared.db().halt();
         lock(&resources.threads.monitor).release();
         resources.directory.release();
     }

@@ -15,7 +15,7 @@ use crate::model::env::{Clock, SystemClock};
 use crate::model::error::Error;
 use crate::model::options::{Environment, Options};
 use crate::mvcc::apply::command::COMMAND_BYTES_MAX;
-use crate::wal::Log;
+use crate::wal::Wal;
 
 impl Keyspace {
     /// Opens the keyspace in `dir`. Creates it if `dir` is missing, or contains no store's data. [`Keyspace::builder`]
@@ -23,7 +23,7 @@ impl Keyspace {
     /// before the first write or [`Keyspace::keep_history`].
     ///
     /// Errors, with nothing changed: `Io` if the directory is open already, foreign, unreadable or of a newer format;
-    /// `Corrupt` or `LogMismatch` if its data is corrupt.
+    /// `Corrupt` or `WalMismatch` if its data is corrupt.
     pub fn open(dir: &Path, options: Options, environment: Environment) -> Result<Keyspace, Error> {
         let opened = open::open(dir, &options, DELETION_BYTES_DEFAULT, &environment)?;
         let keyspace = Keyspace::new(opened, &environment);
@@ -41,13 +41,13 @@ impl Keyspace {
     /// Opens the keyspace in `dir` on a log that is not in the directory: shared with others, or simulated. Errors: as
     /// `open`.
     #[doc(hidden)]
-    pub fn open_with_log(
+    pub fn open_with_wal(
         dir: &Path,
         options: Options,
         environment: Environment,
-        log: Box<dyn Log>,
+        wal: Box<dyn Wal>,
     ) -> Result<Keyspace, Error> {
-        let opened = open::open_with_log(dir, &options, &environment, log)?;
+        let opened = open::open_with_wal(dir, &options, &environment, wal)?;
         Ok(Keyspace::new(opened, &environment))
     }
 

@@ -7,7 +7,7 @@ use crate::dir::{Directory, Identity};
 use crate::keyspace::Keyspace;
 use crate::model::history::HistoryPolicy;
 use crate::model::options::Environment;
-use crate::wal::{LocalLog, Naming};
+use crate::wal::{LocalWal, Naming};
 
 /// A part of a data directory that an earlier release wrote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,19 +49,19 @@ impl Keyspace {
     ) -> Vec<OlderFormat> {
         let fs = &environment.fs;
         let Ok(directory) = Directory::open_read_only(fs, dir) else { return Vec::new() };
-        let log = LocalLog::stored_format(fs.as_ref(), &directory.log());
-        let log = log.map(|found| OlderFormat { part: "log", found: found.into(), raised: LocalLog::FORMAT.into() });
+        let wal = LocalWal::stored_format(fs.as_ref(), &directory.wal());
+        let wal = wal.map(|found| OlderFormat { part: "log", found: found.into(), raised: LocalWal::FORMAT.into() });
         // An import, a restore or a salvage with losses leaves the format of the kept history to the first start.
         let keeps_history = history.is_some() && !directory.is_as_filled();
         let raised = Features::NONE
             .with(Feature::KeptHistory, keeps_history)
             .with(Feature::CompressedValues, compresses)
             .format();
-        let base = db::stored_format(fs, &directory.base()).ok();
-        let base = base.map(|found| OlderFormat { part: "database file", found, raised });
+        let db = db::stored_format(fs, &directory.db()).ok();
+        let db = db.map(|found| OlderFormat { part: "database file", found, raised });
         let found = directory.identity.format();
         let raised = Identity { naming: Naming::Current, ..directory.identity }.format();
         let names = OlderFormat { part: "directory", found, raised };
-        log.into_iter().chain(base).chain([names]).filter(|format| format.found < format.raised).collect()
+        wal.into_iter().chain(db).chain([names]).filter(|format| format.found < format.raised).collect()
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! An open (`open.rs`) replays the WAL from the position that the database file has reached (`replay.rs`). A torn last
 //! frame was never acknowledged, and is cut off. Any other corruption of unflushed frames stops the start, and so does
-//! a WAL that ends before its recorded end (`log_end.rs`). Repairs wait in memory until the replay has succeeded, so a
+//! a WAL that ends before its recorded end (`wal_end.rs`). Repairs wait in memory until the replay has succeeded, so a
 //! refused start repairs nothing; `fs/deferred.rs` lists the three writes that come earlier.
 //! `docs/design/durability.md` describes every case.
 //!
@@ -13,7 +13,6 @@ pub(crate) mod builder;
 mod close;
 mod constructors;
 pub(crate) mod formats;
-pub(crate) mod log_end;
 pub(crate) mod monitor;
 pub(crate) mod open;
 pub(crate) mod open_error;
@@ -22,3 +21,4 @@ mod simulated;
 pub(crate) mod stalls;
 mod test_hooks;
 pub(crate) mod timers;
+pub(crate) mod wal_end;

@@ -3,10 +3,10 @@
 //! | it finds | it does |
 //! |---|---|
 //! | no database file | ends the keyspace, which stays readable, and waits for its return |
-//! | a segment that is gone or truncated | has the log repair itself |
+//! | a segment that is gone or truncated | has the WAL repair itself |
 //! | a value file, the identity, the lock, the ballast or the record of the WAL's end gone | writes it again |
 //! | a large value that a read has found corrupt | adds it to the verdict |
-//! | a WAL that the system has refused | has the log try again |
+//! | a WAL that the system has refused | has the WAL try again |
 //! | a WAL that has grown | records its end |
 //! | a clock that was set back | has the committer log the time |
 //! | a quiet minute | asks for a flush |
@@ -23,7 +23,7 @@ use crate::fs::{File, FileSystem, HeldHere, HeldLock, OpenMode};
 use crate::keyspace::Keyspace;
 use crate::locks::lock;
 use crate::model::error::Error;
-use crate::model::types::{LogId, Position, Revision};
+use crate::model::types::{Position, Revision, WalId};
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::time::TimeCorrection;
 use crate::wal::{DirectoryLoss, EndFile, FrameMark, OpenFiles, SETTLE_INTERVAL, ValueFiles, WalRefusal};
@@ -42,7 +42,7 @@ const COMPACTED_TOMBSTONES_MAX: usize = 256;
 #[derive(Debug)]
 pub(crate) struct Monitor {
     fs: Arc<dyn FileSystem>,
-    log: LogId,
+    wal: WalId,
     values: Arc<ValueFiles>,
     identity: SmallFile,
     identity_bytes: Vec<u8>,
@@ -81,17 +81,17 @@ impl SmallFile {
 }
 
 impl Monitor {
-    /// For a directory whose start is accepted: the frames of its log are durable. Errors: `Io`.
+    /// For a directory whose start is accepted: the frames of its WAL are durable. Errors: `Io`.
     pub(crate) fn new(fs: &Arc<dyn FileSystem>, directory: &Directory, shared: &Shared) -> Result<Monitor, Error> {
-        let values = Arc::clone(shared.base().value_files());
-        let log = directory.identity.log;
-        let end_file = directory.end_file().map(|path| EndFile::open(&**fs, &path, log)).transpose()?;
-        values.open_files().bind(fs, &directory.base(), end_file)?;
+        let values = Arc::clone(shared.db().value_files());
+        let wal = directory.identity.wal;
+        let end_file = directory.end_file().map(|path| EndFile::open(&**fs, &path, wal)).transpose()?;
+        values.open_files().bind(fs, &directory.db(), end_file)?;
         values.open_retired();
 
         Ok(Monitor {
             fs: Arc::clone(fs),
-            log,
+            wal,
             values,
             identity: SmallFile::open(&**fs, Entry::Identity.path(directory.path()))?,
             identity_bytes: directory.identity_bytes(),
@@ -153,13 +153,13 @@ impl Monitor {
     /// Errors, final: `Io`.
     fn look_after_files(&mut self, shared: &Shared) -> Result<(), Error> {
         self.files().check_directory()?;
-        shared.base().record_value_corruption();
+        shared.db().record_value_corruption();
 
         let newest = self.files().last_frame();
         let has_frames = self.frame.into_iter().chain(newest).all(|frame| self.files().still_has(frame));
-        let is_log_whole = has_frames && self.files().are_in_place() && !self.files().is_cut();
+        let is_wal_whole = has_frames && self.files().are_in_place() && !self.files().is_cut();
         let has_ballast = shared.volume.ballast.is_in_place();
-        let is_amiss = !is_log_whole || !has_ballast || !self.are_other_files_in_place();
+        let is_amiss = !is_wal_whole || !has_ballast || !self.are_other_files_in_place();
         self.is_settling = is_amiss && !self.is_settling;
         if self.is_settling {
             return Ok(());
@@ -168,11 +168,11 @@ impl Monitor {
 
         // A frame would take the last space in the segment, which deletions need.
         let refusal = self.files().refusal();
-        if is_log_whole && !shared.sequencer.is_shared() && refusal.as_ref().is_some_and(WalRefusal::is_of_new_segment)
+        if is_wal_whole && !shared.sequencer.is_shared() && refusal.as_ref().is_some_and(WalRefusal::is_of_new_segment)
         {
             self.files().ask_for_retry();
             shared.queue.poke();
-        } else if !is_log_whole || refusal.is_some() {
+        } else if !is_wal_whole || refusal.is_some() {
             self.files().suspect();
             shared.queue.poke();
         }
@@ -210,9 +210,9 @@ impl Monitor {
 
     fn record_last_end(&mut self, shared: &Shared) {
         // The files are about to be closed, and Raft writes nothing at a stop unless it is asked to.
-        let is_log_whole = |files: &OpenFiles| files.are_in_place() && !files.is_cut();
+        let is_wal_whole = |files: &OpenFiles| files.are_in_place() && !files.is_cut();
         for _ in 0..LAST_REPAIR_PAUSES {
-            let awaits_raft = shared.sequencer.is_shared() && !is_log_whole(self.files());
+            let awaits_raft = shared.sequencer.is_shared() && !is_wal_whole(self.files());
             if !awaits_raft && self.are_other_files_in_place() {
                 break;
             }
@@ -229,7 +229,7 @@ impl Monitor {
         }
 
         let revision = shared.published().revision;
-        let present = self.files().check_directory().inspect(|()| shared.base().record_value_corruption());
+        let present = self.files().check_directory().inspect(|()| shared.db().record_value_corruption());
         if let Err(error) = present.and_then(|()| self.files().record_end(revision)) {
             shared.fail(error);
         }
@@ -300,7 +300,7 @@ impl Monitor {
             && !file.is_in_place()
         {
             self.write_again(file.path(), &file.file_bytes())?;
-            *file = EndFile::open(&*self.fs, file.path(), self.log)?;
+            *file = EndFile::open(&*self.fs, file.path(), self.wal)?;
         }
         Ok(())
     }
@@ -312,12 +312,12 @@ impl Monitor {
         Ok(())
     }
 
-    /// A busy store flushes by itself. A quiet one would leave its changes to the WAL alone for days, and a member whose
-    /// log is cut waits for a flush.
+    /// A busy store flushes by itself. A quiet one would leave its changes to the WAL alone for days, and a member
+    /// whose log is cut waits for a flush.
     fn flush_if_due(&mut self, shared: &Shared) {
         let (position, flushed) = {
             let head = shared.published();
-            (head.position, head.sources.base.applied().position)
+            (head.position, head.sources.db.applied().position)
         };
 
         self.checks = (self.checks + 1) % QUIET_CHECKS;
@@ -334,11 +334,11 @@ impl Monitor {
             return;
         }
 
-        // A request that finds nothing to flush has the log release its files.
+        // A request that finds nothing to flush has the WAL release its files.
         let has_outgrown_segment = self.checks == 0 && self.files().has_outgrown_segment();
-        let shortens_log = has_outgrown_segment || (is_quiet && self.files().grown_len() > 0);
+        let shortens_wal = has_outgrown_segment || (is_quiet && self.files().grown_len() > 0);
         let is_due = is_quiet || self.files().is_cut() || self.has_compacted_tombstones(shared);
-        if shortens_log || (flushed < position && is_due) {
+        if shortens_wal || (flushed < position && is_due) {
             shared.request_flush();
         }
     }

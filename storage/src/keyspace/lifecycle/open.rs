@@ -1,6 +1,6 @@
-//! Opens a keyspace: locks the directory, opens the log and base, and replays unflushed frames.
+//! Opens a keyspace: locks the directory, opens the WAL and the database file, and replays unflushed frames.
 //!
-//! The repairs of log and base wait until the replay has succeeded, so a refused start changes no byte.
+//! The repairs of log and the database file wait until the replay has succeeded, so a refused start changes no byte.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-use crate::db::{self, Base, BaseReader};
+use crate::db::{self, Db, DbReader};
 use crate::dir::{Directory, Identity, Refusal};
 use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
 use crate::engine::commit::planner::{Planner, Writer};
@@ -20,11 +20,11 @@ use crate::engine::maintain;
 use crate::engine::maintain::scrub::ScrubRun;
 use crate::engine::sequencer::Sequencer;
 use crate::engine::shared::{Published, Shared};
-use crate::engine::space::{self, DataVolume, DiskUse, Limits, LogKind};
+use crate::engine::space::{self, DataVolume, DiskUse, Limits, WalKind};
 use crate::engine::watch::hub::Hub;
 use crate::fs::{Ballast, Ballasted, FileSystem, Repairs};
 use crate::keyspace::lifecycle::monitor::Monitor;
-use crate::keyspace::lifecycle::{log_end, replay};
+use crate::keyspace::lifecycle::{replay, wal_end};
 use crate::keyspace::pending::block_on;
 use crate::memtable::Bounds;
 use crate::model::error::Error;
@@ -35,7 +35,7 @@ use crate::model::types::{Digest, Position, WriterId};
 use crate::mvcc::apply::State;
 use crate::mvcc::read::Sources;
 use crate::wal::frame::MAX_FRAME_LEN;
-use crate::wal::{LocalLog, Log, LogScrub, frames};
+use crate::wal::{LocalWal, Wal, WalScrub, frames};
 
 /// Everything that an open keyspace consists of.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ pub(crate) struct Threads {
 /// The committer's stack: transactions may be nested a few hundred deep.
 pub(crate) const COMMITTER_STACK: usize = 16 << 20;
 
-/// Caps `Options::batch_bytes`, so that a frame always fits the log.
+/// Caps `Options::batch_bytes`, so that a frame always fits the WAL.
 const BATCH_BYTES_MAX: usize = MAX_FRAME_LEN / 4;
 
 /// Opens a data directory with its own log.
@@ -90,112 +90,113 @@ fn open_locked(
     environment: &Environment,
 ) -> Result<Opened, Refusal> {
     let fs = &environment.fs;
-    let id = directory.identity.log;
+    let id = directory.identity.wal;
     let created = directory.fresh;
-    let (log, base) = if created {
-        let log = LocalLog::create(fs.clone(), &directory.log(), id, options.segment_bytes)?;
-        let base = Base::create(fs, &directory.base(), options.cache_bytes)?;
+    let (wal, db) = if created {
+        let wal = LocalWal::create(fs.clone(), &directory.wal(), id, options.segment_bytes)?;
+        let db = Db::create(fs, &directory.db(), options.cache_bytes)?;
         failpoint!(Creating, |error| Err(Refusal::Failure(error)));
         directory.complete()?;
-        (log, base)
+        (wal, db)
     } else {
-        failpoint!(OpenLog, |error| Err(Refusal::Failure(error)));
-        let mut log =
-            open_log(&directory, fs, options.segment_bytes).map_err(|error| log_refusal(&directory, fs, error))?;
-        log_end::check(fs, &directory, &mut log)?;
-        failpoint!(OpenBase, |error| Err(Refusal::Failure(error)));
-        (log, open_base(&directory, fs, options).map_err(|error| base_refusal(&directory, fs, error))?)
+        failpoint!(OpenWal, |error| Err(Refusal::Failure(error)));
+        let mut wal =
+            open_wal(&directory, fs, options.segment_bytes).map_err(|error| wal_refusal(&directory, fs, error))?;
+        wal_end::check(fs, &directory, &mut wal)?;
+        failpoint!(OpenDb, |error| Err(Refusal::Failure(error)));
+        (wal, open_db(&directory, fs, options).map_err(|error| db_refusal(&directory, fs, error))?)
     };
-    let log_bytes_read = log.bytes_read();
-    let damage = log.recovery().damage.clone();
+    let wal_bytes_read = wal.bytes_read();
+    let damage = wal.recovery().damage.clone();
     if !damage.is_empty() {
-        let reach = base.reader().and_then(|snapshot| log.check_reach(|segment| snapshot.last_value_in(segment)));
-        reach.inspect_err(|_| base.halt())?;
+        let reach = db.reader().and_then(|snapshot| wal.check_reach(|segment| snapshot.last_value_in(segment)));
+        reach.inspect_err(|_| db.halt())?;
     }
 
     let meters = Meters::default();
-    let log = log.timed(environment.clock.clone(), meters.log.clone()).keeping(base.value_files());
-    let log = log.reusing_for(options.recent_bytes).growing(options, Limits::new(options, LogKind::Local).log);
-    let scrub = ScrubRun::new(Some(LogScrub::new(fs.clone(), &directory.log(), id)));
+    let wal = wal.timed(environment.clock.clone(), meters.wal.clone()).keeping(db.value_files());
+    let wal = wal.reusing_for(options.memtable_bytes).growing(options, Limits::new(options, WalKind::Local).wal);
+    let scrub = ScrubRun::new(Some(WalScrub::new(fs.clone(), &directory.wal(), id)));
     let mut opened =
-        start(directory, base, Box::new(log), meters, (scrub, ballast), (options, deletion_bytes), environment)?;
-    opened.report.bytes_read += log_bytes_read + opened.shared.base().bytes_read();
+        start(directory, db, Box::new(wal), meters, (scrub, ballast), (options, deletion_bytes), environment)?;
+    opened.report.bytes_read += wal_bytes_read + opened.shared.db().bytes_read();
     opened.report.created = created;
     opened.report.damage = damage;
     Ok(opened)
 }
 
-/// Tells a newer format from other failures of `open_log`. The directory is still locked, so its files are unchanged.
-fn log_refusal(directory: &Directory, fs: &Arc<dyn FileSystem>, error: Error) -> Refusal {
+/// Tells a newer format from other failures of `open_wal`. The directory is still locked, so its files are unchanged.
+fn wal_refusal(directory: &Directory, fs: &Arc<dyn FileSystem>, error: Error) -> Refusal {
     match error {
-        Error::LogMismatch { .. } if LocalLog::has_newer_format(fs.as_ref(), &directory.log()) => {
+        Error::WalMismatch { .. } if LocalWal::has_newer_format(fs.as_ref(), &directory.wal()) => {
             Refusal::NewerFormat(error)
         }
-        _ => Refusal::Failure(log_end::explain(fs, directory, error)),
+        _ => Refusal::Failure(wal_end::explain(fs, directory, error)),
     }
 }
 
-/// The same for `open_base`.
-fn base_refusal(directory: &Directory, fs: &Arc<dyn FileSystem>, error: Error) -> Refusal {
+/// The same for `open_db`.
+fn db_refusal(directory: &Directory, fs: &Arc<dyn FileSystem>, error: Error) -> Refusal {
     match error {
-        Error::Io { .. } if db::has_newer_format(fs, &directory.base()) => Refusal::NewerFormat(error),
+        Error::Io { .. } if db::has_newer_format(fs, &directory.db()) => Refusal::NewerFormat(error),
         _ => Refusal::Failure(error),
     }
 }
 
-/// Opens the directory's own log. Tolerates corruption in flushed frames; reads the position of base only in that case.
-fn open_log(directory: &Directory, fs: &Arc<dyn FileSystem>, segment_bytes: u64) -> Result<LocalLog, Error> {
-    let dir = directory.log();
-    let id = directory.identity.log;
-    let flushed = || db::reached(fs, &directory.base());
-    let (opened, repairs) = Repairs::record(fs, |fs| LocalLog::open(fs, &dir, id, segment_bytes));
+/// Opens the directory's own log. Tolerates corruption in flushed frames; reads the position of the database file only
+/// in that case.
+fn open_wal(directory: &Directory, fs: &Arc<dyn FileSystem>, segment_bytes: u64) -> Result<LocalWal, Error> {
+    let dir = directory.wal();
+    let id = directory.identity.wal;
+    let flushed = || db::reached(fs, &directory.db());
+    let (opened, repairs) = Repairs::record(fs, |fs| LocalWal::open(fs, &dir, id, segment_bytes));
     let damage = match opened {
-        Ok(log) => match log.recovery().cut {
-            // A flushed frame was whole once, and base may point to its values.
+        Ok(wal) => match wal.recovery().cut {
+            // A flushed frame was whole once, and the database file may point to its values.
             Some((torn, _)) if flushed().is_ok_and(|flushed| torn <= flushed.position) => {
                 Error::corrupt(dir.display().to_string(), format!("the frame at position {torn} has lost a sector"))
             }
             _ => {
                 directory.repair_later(repairs);
-                return Ok(log);
+                return Ok(wal);
             }
         },
         Err(damage @ Error::Corrupt { .. }) => damage,
         Err(error) => return Err(error),
     };
     let Ok(flushed) = flushed() else { return Err(damage) };
-    directory.open_unchanged(fs, |fs| LocalLog::open_behind(fs, &dir, id, segment_bytes, (flushed, damage)))
+    directory.open_unchanged(fs, |fs| LocalWal::open_behind(fs, &dir, id, segment_bytes, (flushed, damage)))
 }
 
-/// Opens base. The file stays unchanged until the start is accepted, or until a commit.
-pub(crate) fn open_base(directory: &Directory, fs: &Arc<dyn FileSystem>, options: &Options) -> Result<Base, Error> {
-    directory.open_unchanged(fs, |fs| Base::open(&fs, &directory.base(), options.cache_bytes))
+/// Opens the database file. The file stays unchanged until the start is accepted, or until a commit.
+pub(crate) fn open_db(directory: &Directory, fs: &Arc<dyn FileSystem>, options: &Options) -> Result<Db, Error> {
+    directory.open_unchanged(fs, |fs| Db::open(&fs, &directory.db(), options.cache_bytes))
 }
 
 /// Opens a data directory whose log is elsewhere, shared or simulated.
-pub(crate) fn open_with_log(
+pub(crate) fn open_with_wal(
     path: &Path,
     options: &Options,
     environment: &Environment,
-    mut log: Box<dyn Log>,
+    mut wal: Box<dyn Wal>,
 ) -> Result<Opened, Error> {
     let mut directory = Directory::open(&environment.fs, path, environment.entropy.as_ref())?;
-    directory.bind_log(log.as_ref())?;
+    directory.bind_wal(wal.as_ref())?;
     let (ballast, environment) = ballast(&directory, options, environment)?;
     let environment = &environment;
-    let base = if directory.fresh {
-        let base = Base::create(&environment.fs, &directory.base(), options.cache_bytes)?;
+    let db = if directory.fresh {
+        let db = Db::create(&environment.fs, &directory.db(), options.cache_bytes)?;
         directory.complete()?;
-        base
+        db
     } else {
-        open_base(&directory, &environment.fs, options)?
+        open_db(&directory, &environment.fs, options)?
     };
-    if !base.used_files().is_empty() {
+    if !db.used_files().is_empty() {
         // This log may be made of the same files, and would reuse them.
-        check(&base, log.as_mut()).map(drop).and_then(|()| base.relocate_all()).inspect_err(|_| base.halt())?;
+        check(&db, wal.as_mut()).map(drop).and_then(|()| db.relocate_all()).inspect_err(|_| db.halt())?;
     }
     let limits = (options, DELETION_BYTES_DEFAULT);
-    start(directory, base, log, Meters::default(), (ScrubRun::default(), ballast), limits, environment)
+    start(directory, db, wal, Meters::default(), (ScrubRun::default(), ballast), limits, environment)
 }
 
 /// Opens the ballast, and returns it with an environment that uses it.
@@ -213,54 +214,54 @@ pub(crate) fn ballast(
 
 pub(crate) fn start(
     directory: Directory,
-    base: Base,
-    mut log: Box<dyn Log>,
+    db: Db,
+    mut wal: Box<dyn Wal>,
     meters: Meters,
     (scrub, ballast): (ScrubRun, Arc<Ballast>),
     (options, deletion_bytes): (&Options, usize),
     environment: &Environment,
 ) -> Result<Opened, Error> {
-    let (mut state, snapshot) = match check(&base, log.as_mut()) {
+    let (mut state, snapshot) = match check(&db, wal.as_mut()) {
         Ok(checked) => checked,
         Err(error) => {
-            // A refused base must stay unchanged, so prevent the commit that redb makes on drop.
-            base.halt();
+            // A refused the database file must stay unchanged, so prevent the commit that redb makes on drop.
+            db.halt();
             return Err(error);
         }
     };
-    let verdict_note = base.review_verdict().inspect_err(|_| base.halt())?;
+    let verdict_note = db.review_verdict().inspect_err(|_| db.halt())?;
     let flushed = state.applied.position;
-    let sources = Sources::of_base(snapshot);
+    let sources = Sources::of_db(snapshot);
     let member = directory.identity.member;
-    let sequencer = Sequencer::of(log.as_ref());
-    let limits = Limits::new(options, if sequencer.is_shared() { LogKind::Shared } else { LogKind::Local });
-    let head = Published::new(&state, member, sources, DiskUse::new(limits, &base, log.size_bytes()));
-    let volume = DataVolume::new(&environment.fs, directory.base(), member, ballast);
-    let shared = Arc::new(Shared::new(head, options, sequencer, environment.clock.clone(), meters, volume, base));
+    let sequencer = Sequencer::of(wal.as_ref());
+    let limits = Limits::new(options, if sequencer.is_shared() { WalKind::Shared } else { WalKind::Local });
+    let head = Published::new(&state, member, sources, DiskUse::new(limits, &db, wal.size_bytes()));
+    let volume = DataVolume::new(&environment.fs, directory.db(), member, ballast);
+    let shared = Arc::new(Shared::new(head, options, sequencer, environment.clock.clone(), meters, volume, db));
     let bounds = Bounds {
-        bytes: options.recent_bytes,
-        changes: options.recent_changes,
+        bytes: options.memtable_bytes,
+        changes: options.memtable_changes,
         batch_bytes: options.batch_bytes.min(BATCH_BYTES_MAX),
     };
-    let replayed = on_a_large_stack(|| replay::all(&shared, &mut state, log.as_mut(), bounds));
-    let replayed = replayed.and_then(|replayed| replayed).map_err(|error| shared.base().explained(error));
+    let replayed = on_a_large_stack(|| replay::all(&shared, &mut state, wal.as_mut(), bounds));
+    let replayed = replayed.and_then(|replayed| replayed).map_err(|error| shared.db().explained(error));
     let accepted = replayed.and_then(|frames| {
         shared.volume.ballast.drop_holes();
         directory.accept().map(|()| frames)
     });
-    let frames_replayed = accepted.inspect_err(|_| shared.base().halt())?;
-    shared.base().keep_verdict(verdict_note);
+    let frames_replayed = accepted.inspect_err(|_| shared.db().halt())?;
+    shared.db().keep_verdict(verdict_note);
     space::measure(&shared)
         .map_err(|error| Error::io(format!("looking for room beside {}", shared.volume.path.display()), &error))?;
     shared.lease_clock.start(&state.leases, state.applied.time_ms, environment.clock.monotonic());
     let hub = Arc::new(Hub::new(state.applied.revision, options.watch_queue_bytes));
     let writer = new_writer(&state, directory.identity, environment);
-    let planner = Planner::new(log.id(), writer, shared.queue.limits, bounds.batch_bytes, shared.clock.monotonic());
+    let planner = Planner::new(wal.id(), writer, shared.queue.limits, bounds.batch_bytes, shared.clock.monotonic());
     let delivering = Arc::clone(&hub);
     let passing = Arc::clone(&hub);
     let mut committer = Committer {
         shared: shared.clone(),
-        log,
+        wal,
         state,
         planner,
         bounds,
@@ -286,31 +287,31 @@ pub(crate) fn start(
     Ok(Opened { shared, hub, directory, threads, report })
 }
 
-/// Loads the state of base and checks that the log continues it.
-fn check(base: &Base, log: &mut dyn Log) -> Result<(State, Arc<BaseReader>), Error> {
-    let state = State::new(base.small_tables()?);
-    check_log(log, state.applied.position, state.applied.digest)?;
-    base.value_files().find_retired()?;
-    Ok((state, base.reader()?))
+/// Loads the state of the database file and checks that the WAL continues it.
+fn check(db: &Db, wal: &mut dyn Wal) -> Result<(State, Arc<DbReader>), Error> {
+    let state = State::new(db.small_tables()?);
+    check_wal(wal, state.applied.position, state.applied.digest)?;
+    db.value_files().find_retired()?;
+    Ok((state, db.reader()?))
 }
 
-/// Checks that the log continues from the position of base, without a gap and with the same digest.
-pub(crate) fn check_log(log: &mut dyn Log, flushed: Position, digest: Digest) -> Result<(), Error> {
-    let mismatch = |position, reason: String| Err(Error::LogMismatch { position, reason });
-    if log.first() > flushed.next() {
-        return mismatch(flushed.next(), format!("the log begins at {}, base ends at {flushed}", log.first()));
+/// Checks that the WAL continues from the position of the database file, without a gap and with the same digest.
+pub(crate) fn check_wal(wal: &mut dyn Wal, flushed: Position, digest: Digest) -> Result<(), Error> {
+    let mismatch = |position, reason: String| Err(Error::WalMismatch { position, reason });
+    if wal.first() > flushed.next() {
+        return mismatch(flushed.next(), format!("the log begins at {}, base ends at {flushed}", wal.first()));
     }
-    if log.end() <= flushed {
-        return mismatch(flushed, format!("the log ends before {}, base holds {flushed}", log.end()));
+    if wal.end() <= flushed {
+        return mismatch(flushed, format!("the log ends before {}, base holds {flushed}", wal.end()));
     }
-    let Some((mut next, mut chain)) = log.digest_near(flushed.next()) else { return Ok(()) };
-    for frame in frames(log, next, flushed) {
+    let Some((mut next, mut chain)) = wal.digest_near(flushed.next()) else { return Ok(()) };
+    for frame in frames(wal, next, flushed) {
         let frame = frame?;
         chain = chain.chain(&frame.bytes);
         next = frame.position.next();
     }
     if next <= flushed {
-        return mismatch(next, format!("the log has no frame here, it says that it ends at {}", log.end()));
+        return mismatch(next, format!("the log has no frame here, it says that it ends at {}", wal.end()));
     }
     if chain != digest {
         return mismatch(flushed, format!("the log's digest is {chain:?}, base's is {digest:?}"));
@@ -376,13 +377,13 @@ impl Threads {
             let hub = hub.clone();
             move |_| hub.end()
         })?);
-        let for_base = shared.clone();
-        let base_ended = has_ended(&self.ended);
+        let for_db = shared.clone();
+        let db_ended = has_ended(&self.ended);
         let sweep_rows = sweep_rows.clone();
         self.others.push(spawn(
             "maintenance",
             shared,
-            move || maintain::run(&for_base, &base_ended, scrub, &sweep_rows),
+            move || maintain::run(&for_db, &db_ended, scrub, &sweep_rows),
             |shared| {
                 shared.test_turns.end();
                 let error = shared.over().unwrap_or(Error::Stopped);

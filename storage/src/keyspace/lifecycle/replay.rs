@@ -7,7 +7,7 @@
 //! |---|---|
 //! | database file | the state of the last completed flush, with the WAL position that this flush reached |
 //! | WAL | every acknowledged write after that position, and perhaps writes that got no reply |
-//! | memtables (`recent`) | nothing |
+//! | memtables | nothing |
 //!
 //! Opening the WAL has already dropped a torn last frame, which was never acknowledged. Replay passes each frame after
 //! the flushed position to the same `State::apply` that the committer uses. `apply` is deterministic, so every change
@@ -21,7 +21,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 
 use bytes::Bytes;
 
-use crate::db::{BaseReader, Garbage, LargeValues};
+use crate::db::{DbReader, Garbage, LargeValues};
 use crate::engine::commit::decode;
 use crate::engine::maintain;
 use crate::engine::shared::{Published, Shared};
@@ -36,7 +36,7 @@ use crate::mvcc::apply::deletion_cost::DeletionCounter;
 use crate::mvcc::apply::{Incoming, State};
 use crate::mvcc::read::{PrereadVersions, Sources};
 use crate::wal::frame::Frame;
-use crate::wal::{Log, READ_BYTES, StoredFrame};
+use crate::wal::{READ_BYTES, StoredFrame, Wal};
 
 /// A step below this size is applied without a read-ahead thread, because the replay is too short to gain from one.
 const AHEAD_BYTES_MIN: usize = 1 << 20;
@@ -47,13 +47,13 @@ const KEYS_PER_THREAD_MIN: usize = 1000;
 
 /// Applies all unflushed frames, and publishes the resulting state. Flushes only if the changes do not fit into memory.
 /// Returns the number of frames.
-pub(crate) fn all(shared: &Shared, state: &mut State, log: &mut dyn Log, bounds: Bounds) -> Result<u64, Error> {
+pub(crate) fn all(shared: &Shared, state: &mut State, wal: &mut dyn Wal, bounds: Bounds) -> Result<u64, Error> {
     let mut replayed = 0;
-    while let Some(step) = ReplayStep::next(shared, log, state.applied.position.next())? {
+    while let Some(step) = ReplayStep::next(shared, wal, state.applied.position.next())? {
         replayed += if step.bytes < AHEAD_BYTES_MIN {
             step.apply(shared, state, bounds)?
         } else {
-            with_steps_ahead(shared, state, log, bounds, step)?
+            with_steps_ahead(shared, state, wal, bounds, step)?
         };
     }
 
@@ -70,7 +70,7 @@ struct ReplayStep {
     /// For each key that the frames put, its newest version in the database file.
     known: Arc<PrereadVersions>,
     /// The read transaction that `known` was read from.
-    base: Arc<BaseReader>,
+    db: Arc<DbReader>,
     /// The position after the last frame.
     end: Position,
     bytes: usize,
@@ -78,18 +78,18 @@ struct ReplayStep {
 
 impl ReplayStep {
     /// Reads the frames from position `from` on, and prefetches their keys; `None` at the end of the WAL.
-    fn next(shared: &Shared, log: &mut dyn Log, from: Position) -> Result<Option<ReplayStep>, Error> {
-        let frames = log.read(from, small!(READ_BYTES, 1))?;
+    fn next(shared: &Shared, wal: &mut dyn Wal, from: Position) -> Result<Option<ReplayStep>, Error> {
+        let frames = wal.read(from, small!(READ_BYTES, 1))?;
         let Some(last) = frames.last() else { return Ok(None) };
         failpoint!(Replay, Err);
 
         let end = last.position.next();
         let bytes = frames.iter().map(|frame| frame.bytes.len()).sum();
-        let frames = frames.into_iter().map(|stored| decoded(log, stored)).collect::<Result<Vec<_>, _>>()?;
+        let frames = frames.into_iter().map(|stored| decoded(wal, stored)).collect::<Result<Vec<_>, _>>()?;
 
-        let base = shared.published().sources.base.clone();
-        let known = Arc::new(prefetch_versions(&base, &frames)?);
-        Ok(Some(ReplayStep { frames, known, base, end, bytes }))
+        let db = shared.published().sources.db.clone();
+        let known = Arc::new(prefetch_versions(&db, &frames)?);
+        Ok(Some(ReplayStep { frames, known, db, end, bytes }))
     }
 
     /// Applies the frames in order, and returns their number.
@@ -102,7 +102,7 @@ impl ReplayStep {
             apply(state, &sources, frame)?;
 
             if bounds.reached(&sources.active) {
-                freeze_active_part(shared, state)?;
+                freeze_active_memtable(shared, state)?;
             }
         }
         Ok(self.frames.len() as u64)
@@ -112,7 +112,7 @@ impl ReplayStep {
     /// file since they were read.
     fn sources(&self, shared: &Shared) -> Sources {
         let current = shared.published().sources.clone();
-        let known = if Arc::ptr_eq(&current.base, &self.base) { Some(self.known.clone()) } else { None };
+        let known = if Arc::ptr_eq(&current.db, &self.db) { Some(self.known.clone()) } else { None };
         Sources { known, ..current }
     }
 }
@@ -132,27 +132,27 @@ struct DecodedFrame {
     stored: StoredFrame,
     frame: Frame,
     commands: Vec<Command>,
-    /// The frame's size in the log, in bytes.
+    /// The frame's size in the WAL, in bytes.
     len: usize,
 }
 
-fn decoded(log: &dyn Log, stored: StoredFrame) -> Result<DecodedFrame, Error> {
+fn decoded(wal: &dyn Wal, stored: StoredFrame) -> Result<DecodedFrame, Error> {
     let (frame, commands) = decode(&stored)?;
-    let len = log.frame_bytes(stored.bytes.len());
+    let len = wal.frame_bytes(stored.bytes.len());
     Ok(DecodedFrame { stored, frame, commands, len })
 }
 
 /// Freezes the full memtable, and starts a new one.
 ///
-/// As in normal operation, there are two memtables. So this flushes only if the replay needs a third, which is rare. If the
-/// disk is too full for that flush, the active memtable keeps growing instead: a start must not need disk space.
-fn freeze_active_part(shared: &Shared, state: &State) -> Result<(), Error> {
+/// As in normal operation, there are two memtables. So this flushes only if the replay needs a third, which is rare. If
+/// the disk is too full for that flush, the active memtable keeps growing instead: a start must not need disk space.
+fn freeze_active_memtable(shared: &Shared, state: &State) -> Result<(), Error> {
     let sources = shared.published().sources.clone();
     if let Some(frozen) = &sources.frozen {
-        match maintain::flush_part(shared, frozen, Garbage::Drop, LargeValues::Copy) {
+        match maintain::flush_memtable(shared, frozen, Garbage::Drop, LargeValues::Copy) {
             Ok(()) => {}
             Err(Error::NoSpace) => {
-                shared.publish_base(|head| head.disk.record(DiskEvent::CommitLackedSpace));
+                shared.publish_db(|head| head.disk.record(DiskEvent::CommitLackedSpace));
                 return Ok(());
             }
             Err(error) => return Err(error),
@@ -160,7 +160,7 @@ fn freeze_active_part(shared: &Shared, state: &State) -> Result<(), Error> {
     }
 
     state.seal(&sources.active);
-    shared.publish_base(Published::freeze);
+    shared.publish_db(Published::freeze);
     Ok(())
 }
 
@@ -169,13 +169,13 @@ fn freeze_active_part(shared: &Shared, state: &State) -> Result<(), Error> {
 fn flush_between_deletions(shared: &Shared, state: &State, next: &DecodedFrame, bounds: Bounds) -> Result<(), Error> {
     let sources = shared.published().sources.clone();
     let counter = DeletionCounter { sources: &sources, state };
-    if bounds.excess(sources.recent_weight()) == 0 || counter.frame_fits(&next.commands, bounds.bytes / 2)? {
+    if bounds.excess(sources.memtable_weight()) == 0 || counter.frame_fits(&next.commands, bounds.bytes / 2)? {
         return Ok(());
     }
 
     drop(sources);
     match flush_all(shared, state) {
-        Err(Error::NoSpace) => shared.publish_base(|head| head.disk.record(DiskEvent::CommitLackedSpace)),
+        Err(Error::NoSpace) => shared.publish_db(|head| head.disk.record(DiskEvent::CommitLackedSpace)),
         flushed => flushed?,
     }
     Ok(())
@@ -185,27 +185,27 @@ fn flush_between_deletions(shared: &Shared, state: &State, next: &DecodedFrame, 
 pub(crate) fn flush_all(shared: &Shared, state: &State) -> Result<(), Error> {
     loop {
         let sources = shared.published().sources.clone();
-        let part = match sources.frozen {
-            Some(part) => part,
-            None if state.applied.position > sources.base.applied().position => {
+        let memtable = match sources.frozen {
+            Some(memtable) => memtable,
+            None if state.applied.position > sources.db.applied().position => {
                 state.seal(&sources.active);
-                shared.publish_base(Published::freeze);
+                shared.publish_db(Published::freeze);
                 sources.active
             }
             None => return Ok(()),
         };
-        maintain::flush_part(shared, &part, Garbage::Leave, LargeValues::Copy)?;
+        maintain::flush_memtable(shared, &memtable, Garbage::Leave, LargeValues::Copy)?;
     }
 }
 
 /// Applies all unflushed frames to the active memtable, and writes nothing to the disk.
-pub(crate) fn in_memory(state: &mut State, sources: &Sources, log: &mut dyn Log) -> Result<(), Error> {
+pub(crate) fn in_memory(state: &mut State, sources: &Sources, wal: &mut dyn Wal) -> Result<(), Error> {
     loop {
-        let frames = log.read(state.applied.position.next(), READ_BYTES)?;
+        let frames = wal.read(state.applied.position.next(), READ_BYTES)?;
         if frames.is_empty() {
             return Ok(());
         }
-        frames.into_iter().try_for_each(|stored| apply(state, sources, &decoded(log, stored)?))?;
+        frames.into_iter().try_for_each(|stored| apply(state, sources, &decoded(wal, stored)?))?;
     }
 }
 
@@ -213,7 +213,7 @@ pub(crate) fn in_memory(state: &mut State, sources: &Sources, log: &mut dyn Log)
 fn with_steps_ahead(
     shared: &Shared,
     state: &mut State,
-    log: &mut dyn Log,
+    wal: &mut dyn Wal,
     bounds: Bounds,
     first: ReplayStep,
 ) -> Result<u64, Error> {
@@ -221,7 +221,7 @@ fn with_steps_ahead(
         let (sender, coming) = sync_channel(1);
         let from = first.end;
         let thread = std::thread::Builder::new().name("replay-ahead".to_owned()).stack_size(COMMITTER_STACK);
-        let thread = thread.spawn_scoped(scope, inherit!(move || read_ahead(shared, log, from, &sender)));
+        let thread = thread.spawn_scoped(scope, inherit!(move || read_ahead(shared, wal, from, &sender)));
         thread.map_err(|error| Error::io("start a thread that reads the log ahead", &error))?;
 
         let mut replayed = first.apply(shared, state, bounds)?;
@@ -233,9 +233,9 @@ fn with_steps_ahead(
     })
 }
 
-/// Prepares steps until the log ends, a step fails or the receiver is dropped.
-fn read_ahead(shared: &Shared, log: &mut dyn Log, mut from: Position, steps: &SyncSender<Result<ReplayStep, Error>>) {
-    while let Some(step) = ReplayStep::next(shared, log, from).transpose() {
+/// Prepares steps until the WAL ends, a step fails or the receiver is dropped.
+fn read_ahead(shared: &Shared, wal: &mut dyn Wal, mut from: Position, steps: &SyncSender<Result<ReplayStep, Error>>) {
+    while let Some(step) = ReplayStep::next(shared, wal, from).transpose() {
         from = step.as_ref().map_or(from, |step| step.end);
         let failed = step.is_err();
         if steps.send(step).is_err() || failed {
@@ -245,7 +245,7 @@ fn read_ahead(shared: &Shared, log: &mut dyn Log, mut from: Position, steps: &Sy
 }
 
 /// Reads from the database file the newest version of each key that the frames put. Key order reads each page once.
-fn prefetch_versions(base: &BaseReader, frames: &[DecodedFrame]) -> Result<PrereadVersions, Error> {
+fn prefetch_versions(db: &DbReader, frames: &[DecodedFrame]) -> Result<PrereadVersions, Error> {
     let mut keys = Vec::new();
     for command in frames.iter().flat_map(|frame| &frame.commands) {
         match command.action() {
@@ -258,7 +258,7 @@ fn prefetch_versions(base: &BaseReader, frames: &[DecodedFrame]) -> Result<Prere
     keys.dedup();
 
     let known_of = |keys: &[&Bytes]| -> Result<Vec<_>, Error> {
-        keys.iter().map(|key| Ok((Bytes::clone(key), base.get_live(key, RevisionPair::MAX)?))).collect()
+        keys.iter().map(|key| Ok((Bytes::clone(key), db.get_live(key, RevisionPair::MAX)?))).collect()
     };
     let mut chunks = keys.chunks(keys.len().div_ceil(PREFETCH_THREADS_MAX).max(KEYS_PER_THREAD_MIN));
     let first = chunks.next().unwrap_or_default();

@@ -19,10 +19,10 @@ impl Keyspace {
         self.oldest_disk_wait().filter(DiskWait::is_stall)
     }
 
-    /// Why writes fail with `NoSpace` if the system refuses the WAL: it lacks bytes, inodes, a disk quota or permission.
-    /// The keyspace tries again twice a second. Never waits for the disk.
+    /// Why writes fail with `NoSpace` if the system refuses the WAL: it lacks bytes, inodes, a disk quota or
+    /// permission. The keyspace tries again twice a second. Never waits for the disk.
     pub fn wal_refusal(&self) -> Option<WalRefusal> {
-        self.inner.shared.base().value_files().open_files().refusal()
+        self.inner.shared.db().value_files().open_files().refusal()
     }
 
     /// The call to the disk that has been running longest, however young it is.
@@ -32,7 +32,8 @@ impl Keyspace {
     }
 }
 
-/// The watchdog runs on the thread of the timers, until the keyspace is closed. If that cannot start, the keyspace fails.
+/// The watchdog runs on the thread of the timers, until the keyspace is closed. If that cannot start, the keyspace
+/// fails.
 pub(crate) fn start_watchdog(shared: &Arc<Shared>, timers: &Arc<Timers>) {
     let watched = Arc::clone(shared);
     let sleeper = Arc::clone(timers);

@@ -15,24 +15,24 @@ impl Keyspace {
         done
     }
 
-    /// Waits until the committer has nothing left to do. It must not be waiting for base.
+    /// Waits until the committer has nothing left to do. It must not be waiting for the database file.
     #[doc(hidden)]
     pub fn rest(&self) {
         self.inner.shared.queue.wait_until_idle();
     }
 
-    /// Freezes the active part for flushing, unless a frozen part exists.
+    /// Freezes the active memtable for flushing, unless a frozen memtable exists.
     #[doc(hidden)]
     pub fn freeze(&self) {
-        if !self.part_waits() {
+        if !self.memtable_awaits_flush() {
             self.inner.shared.request_flush();
             self.rest();
         }
     }
 
-    /// True if a part waits to be flushed.
+    /// True if a memtable waits to be flushed.
     #[doc(hidden)]
-    pub fn part_waits(&self) -> bool {
+    pub fn memtable_awaits_flush(&self) -> bool {
         self.inner.shared.published().sources.frozen.is_some()
     }
 

@@ -17,12 +17,12 @@ impl Keyspace {
     /// error that ended the keyspace.
     pub fn compress_values(&self, is_on: bool) -> Result<(), Error> {
         let shared = &self.inner.shared;
-        shared.publish_base(|head| {
-            if head.compression_asked.is_some() || head.sources.base.compression().is_on != is_on {
+        shared.publish_db(|head| {
+            if head.compression_asked.is_some() || head.sources.db.compression().is_on != is_on {
                 head.compression_asked = Some(is_on);
             }
         });
-        shared.wait_for_base(|head| {
+        shared.wait_for_db(|head| {
             if head.compression_asked.is_none() || shared.test_turns.is_by_turns() {
                 return Some(Ok(()));
             }
@@ -33,7 +33,7 @@ impl Keyspace {
     /// The bytes by which the values in the database file are smaller than they were written.
     #[doc(hidden)]
     pub fn bytes_saved_by_compression(&self) -> u64 {
-        self.inner.shared.published().sources.base.compression().bytes.saved()
+        self.inner.shared.published().sources.db.compression().bytes.saved()
     }
 
     /// As [`Keyspace::state_pieces`], with all values decoded: for a member without the feature `compressed-values`.

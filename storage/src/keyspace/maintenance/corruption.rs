@@ -15,7 +15,7 @@ impl Keyspace {
     /// The directory stores the verdict, and the next open then scrubs the whole file. The verdict ends when such a
     /// scrub finds nothing, or a defragmentation succeeds.
     pub fn corruption(&self) -> Option<Error> {
-        self.inner.shared.base().verdict().worst().map(|(_, error)| error)
+        self.inner.shared.db().verdict().worst().map(|(_, error)| error)
     }
 
     /// Adds this member's own alarm. It is in no log, so the other members go on.

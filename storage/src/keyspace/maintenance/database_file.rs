@@ -8,13 +8,13 @@ use crate::model::error::Error;
 use crate::model::reply::Shrunk;
 
 impl Keyspace {
-    /// Writes all changes in memory to the database file, and returns when that is done. If there were none, the log
+    /// Writes all changes in memory to the database file, and returns when that is done. If there were none, the WAL
     /// frees the disk space that it keeps for later. Errors: `NoSpace`; the error that ended the keyspace.
     pub fn flush(&self) -> Result<(), Error> {
         let shared = &self.inner.shared;
         let target = shared.request_flush();
-        shared.wait_for_base(|head| {
-            if head.sources.base.applied().position >= target {
+        shared.wait_for_db(|head| {
+            if head.sources.db.applied().position >= target {
                 return Some(Ok(()));
             }
             shared.over().or_else(|| head.disk.is_commit_blocked().then_some(Error::NoSpace)).map(Err)
@@ -38,13 +38,13 @@ impl Keyspace {
     /// The free bytes of the volume, including the ballast. Errors: `Io`.
     #[doc(hidden)]
     pub fn free_bytes(&self) -> Result<u64, Error> {
-        self.inner.shared.base().free_bytes()
+        self.inner.shared.db().free_bytes()
     }
 
-    /// Makes [`Options::recent_bytes`](crate::Options::recent_bytes) an upper limit. Below it, the changes in memory
-    /// take 25 % of the live data, and at least the standard size. The setting is not stored.
+    /// Makes [`Options::memtable_bytes`](crate::Options::memtable_bytes) an upper limit. Below it, the changes in
+    /// memory take 25 % of the live data, and at least the standard size. The setting is not stored.
     #[doc(hidden)]
-    pub fn size_recent_by_data(&self) {
-        self.inner.shared.recent_follows_data.store(true, Ordering::Relaxed);
+    pub fn size_memtable_by_data(&self) {
+        self.inner.shared.memtable_follows_data.store(true, Ordering::Relaxed);
     }
 }

@@ -1,6 +1,6 @@
 //! Removes the bytes of forgotten and compacted versions from the files of the data directory.
 //!
-//! The order matters. The sweep deletes the rows. The log then gives up its segments, and some become value files. The
+//! The order matters. The sweep deletes the rows. The WAL then gives up its segments, and some become value files. The
 //! defragmentation copies the living values out of those, and leaves the free pages behind.
 
 use std::fmt;
@@ -10,7 +10,7 @@ use crate::keyspace::Keyspace;
 use crate::model::error::Error;
 use crate::model::reply::Shrunk;
 
-/// How long the log and the value files may stay in use, each.
+/// How long the WAL and the value files may stay in use, each.
 const ERASURE_TIMEOUT: Duration = Duration::from_secs(60);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
@@ -41,7 +41,7 @@ pub enum FileKind {
     /// Every file.
     All,
     /// The segments of a single node.
-    Log,
+    Wal,
     /// The segments of a member.
     SharedLog,
     /// The database file, and the value files that it points into.
@@ -51,7 +51,7 @@ pub enum FileKind {
 }
 
 impl Keyspace {
-    /// Replaces the log and the database file by new files, which lack the versions that were dropped before this call:
+    /// Replaces the WAL and the database file by new files, which lack the versions that were dropped before this call:
     /// by [`Keyspace::forget`], or by a compaction if no history keeps them. Reads and writes go on. Blocks.
     ///
     /// A member gives up the log that it keeps for others, once those that answer have it.
@@ -60,27 +60,27 @@ impl Keyspace {
             return Erasure { rewritten: Err(error.clone()), remains: vec![Remains { files: FileKind::All, error }] };
         }
         let shared = &self.inner.shared;
-        let log = if shared.sequencer.is_shared() { FileKind::SharedLog } else { FileKind::Log };
-        let log_erased = self.erase_log();
-        let retired = shared.base().value_files().retired_files();
+        let wal = if shared.sequencer.is_shared() { FileKind::SharedLog } else { FileKind::Wal };
+        let wal_erased = self.erase_wal();
+        let retired = shared.db().value_files().retired_files();
         let rewritten = self.defragment().wait();
         let (values, values_erased) = match &rewritten {
             Err(error) => (FileKind::Database, Err(error.clone())),
             Ok(_) => {
                 let removed = retired.and_then(|retired| {
                     self.wait_until("a long read or a snapshot still uses them", || {
-                        Ok(!shared.base().value_files().retired_files()?.iter().any(|file| retired.contains(file)))
+                        Ok(!shared.db().value_files().retired_files()?.iter().any(|file| retired.contains(file)))
                     })
                 });
                 (FileKind::Values, removed)
             }
         };
-        let steps = [(log, log_erased), (values, values_erased)];
+        let steps = [(wal, wal_erased), (values, values_erased)];
         let remains = steps.into_iter().filter_map(|(files, erased)| Some(Remains { files, error: erased.err()? }));
         Erasure { rewritten, remains: remains.collect() }
     }
 
-    fn erase_log(&self) -> Result<(), Error> {
+    fn erase_wal(&self) -> Result<(), Error> {
         let shared = &self.inner.shared;
         let below = shared.published().position.next();
         let ask = || {
@@ -119,7 +119,7 @@ impl fmt::Display for Remains {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let files = match self.files {
             FileKind::All => "base.redb and the log",
-            FileKind::Log => "segments/",
+            FileKind::Wal => "segments/",
             FileKind::SharedLog => "raft/",
             FileKind::Database => "base.redb and the files *.val",
             FileKind::Values => "the files *.val",

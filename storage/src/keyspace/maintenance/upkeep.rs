@@ -7,20 +7,20 @@ use crate::engine::slow_writes::SlowWrites;
 use crate::engine::space::DiskCondition;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
-use crate::memtable::Part;
+use crate::memtable::Memtable;
 use crate::model::error::Error;
-use crate::model::metrics::{Metrics, RecentPart};
+use crate::model::metrics::{MemtableSize, Metrics};
 use crate::model::reply::{DataLimit, ScrubStep};
 
 impl Keyspace {
     /// Checks the whole database file: each row against its checksum, each table against its totals, the table `index`
-    /// against `history`, and attached keys against leases. Errors: `Corrupt`, with the table; `Io`.
+    /// against `changes`, and attached keys against leases. Errors: `Corrupt`, with the table; `Io`.
     pub fn verify(&self) -> Result<(), Error> {
-        let base = self.inner.shared.view().sources.base;
-        base.verify()
+        let db = self.inner.shared.view().sources.db;
+        db.verify()
     }
 
-    /// Reads about `bytes_max` of the database file and the log from the disk, past every cache, and checks them as
+    /// Reads about `bytes_max` of the database file and the WAL from the disk, past every cache, and checks them as
     /// `verify` does. Each step goes on where the last one ended, also while data is written, compacted or
     /// defragmented. The caller decides the pace. A flush may wait for one step.
     ///
@@ -65,7 +65,7 @@ impl Keyspace {
         Duration::from_micros(self.inner.shared.meters.flush_wait_micros.get())
     }
 
-    /// The slow writes since the last call, if there were any. A write that never reached the log does not count.
+    /// The slow writes since the last call, if there were any. A write that never reached the WAL does not count.
     #[doc(hidden)]
     pub fn take_slow_writes(&self) -> Option<SlowWrites> {
         self.inner.shared.slow_writes.take()
@@ -98,13 +98,13 @@ impl Keyspace {
             events_delivered: meters.events_taken.get(),
             queued_commands,
             queued_bytes,
-            log_write: meters.log.write.read(),
-            log_sync: meters.log.sync.read(),
-            log_bytes_written: meters.log.bytes.get(),
+            wal_write: meters.wal.write.read(),
+            wal_sync: meters.wal.sync.read(),
+            wal_bytes_written: meters.wal.bytes.get(),
             apply: meters.apply.read(),
             slow_applies: meters.slow_applies.get(),
-            recent_active: part(&active),
-            recent_frozen: frozen.as_deref().map(part).unwrap_or_default(),
+            active_memtable: memtable(&active),
+            frozen_memtable: frozen.as_deref().map(memtable).unwrap_or_default(),
             commit: meters.commit.read(),
             flush: meters.flush.read(),
             changes_flushed: meters.changes_flushed.get(),
@@ -121,7 +121,7 @@ impl Keyspace {
     }
 }
 
-fn part(part: &Part) -> RecentPart {
-    let data = part.read();
-    RecentPart { changes: data.changes.len() as u64, bytes: data.weight as u64 }
+fn memtable(memtable: &Memtable) -> MemtableSize {
+    let data = memtable.read();
+    MemtableSize { changes: data.changes.len() as u64, bytes: data.weight as u64 }
 }

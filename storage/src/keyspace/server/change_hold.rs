@@ -86,7 +86,7 @@ impl ChangeHold {
     /// pin; `Io`, `Corrupt`.
     pub fn changes(&self, from: Revision, upto: Revision, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
         if from < self.revision() {
-            return Err(Error::Compacted { asked: from.0, floor: self.revision().0 });
+            return Err(Error::Compacted { asked: from.0, compacted: self.revision().0 });
         }
         let view = self.keyspace.inner.shared.view();
         // A pin that still lasts has lasted while the view was taken.
@@ -119,6 +119,6 @@ impl ChangeHold {
     }
 
     fn ended(&self, compacted: Revision) -> Error {
-        Error::Compacted { asked: self.revision().0, floor: compacted.0 }
+        Error::Compacted { asked: self.revision().0, compacted: compacted.0 }
     }
 }

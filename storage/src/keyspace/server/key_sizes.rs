@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::db::BaseReader;
+use crate::db::DbReader;
 use crate::keyspace::Keyspace;
 use crate::model::error::Error;
 use crate::model::request::{KeyRange, RangeEnd};
@@ -15,7 +15,7 @@ const STEP_VERSIONS: usize = 8192;
 /// Each such part of a key counts as one more version, which bounds the memory of a step.
 const KEY_BYTES_PER_VERSION: usize = 128;
 /// The keys that a step takes from each part in memory.
-const STEP_RECENT_KEYS: usize = 2048;
+const STEP_MEMTABLE_KEYS: usize = 2048;
 
 /// What is stored under one key. Bytes are those of key and value, as a client wrote them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -68,16 +68,16 @@ impl Keyspace {
             RangeEnd::Before(end) => Some(end.clone()),
             RangeEnd::Open => None,
         };
-        let recent: Vec<_> = sources
-            .parts()
-            .map(|part| (part, part.scan(start, end.as_deref(), RevisionPair::MAX, STEP_RECENT_KEYS)))
+        let memtables: Vec<_> = sources
+            .memtables()
+            .map(|part| (part, part.scan(start, end.as_deref(), RevisionPair::MAX, STEP_MEMTABLE_KEYS)))
             .collect();
-        let horizon = recent.iter().filter_map(|(_, scanned)| scanned.horizon.clone()).min();
-        let stored = stored_sizes(&sources.base, start, horizon.as_deref().or(end.as_deref()))?;
+        let horizon = memtables.iter().filter_map(|(_, scanned)| scanned.horizon.clone()).min();
+        let stored = stored_sizes(&sources.db, start, horizon.as_deref().or(end.as_deref()))?;
         let next = stored.next.or(horizon);
         let mut sizes = BTreeMap::from_iter(stored.keys);
         // From the older part to the newer, so that each change replaces the one before.
-        for (part, scanned) in recent.iter().rev() {
+        for (part, scanned) in memtables.iter().rev() {
             let keys = scanned.found.iter().map(|newest| &newest.key);
             for key in keys.take_while(|key| next.as_ref().is_none_or(|next| *key < next)) {
                 let size = sizes.entry(key.clone()).or_default();
@@ -91,10 +91,10 @@ impl Keyspace {
 }
 
 /// The sizes of the first keys of [start, end) in the database file.
-fn stored_sizes(base: &BaseReader, start: &[u8], end: Option<&[u8]>) -> Result<KeySizes, Error> {
+fn stored_sizes(db: &DbReader, start: &[u8], end: Option<&[u8]>) -> Result<KeySizes, Error> {
     let mut sizes = KeySizes::default();
     let mut effort = 0;
-    let walked = base.each_version(start, end, &mut |key, version| {
+    let walked = db.each_version(start, end, &mut |key, version| {
         effort += 1;
         let bytes = key.len() as u64 + version.value_bytes;
         match sizes.keys.last_mut() {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::db::BaseReader;
+use crate::db::DbReader;
 use crate::keyspace::Keyspace;
 use crate::model::error::Error;
 use crate::model::request::At;
@@ -33,7 +33,7 @@ pub struct Listing {
     /// The revision at which the keys were selected.
     at: Revision,
     /// The read transaction in which the keys were selected; `None` after `release`.
-    base: Option<Arc<BaseReader>>,
+    db: Option<Arc<DbReader>>,
 }
 
 /// A key of a listing, with its version triple and its lease.
@@ -55,8 +55,8 @@ pub struct Entry<'a> {
 
 impl Listing {
     pub(crate) fn new(selected: Selected) -> Listing {
-        let Selected { revision, more, count, found, values, at, base } = selected;
-        Listing { revision, more, count, found, values, at, base }
+        let Selected { revision, more, count, found, values, at, db } = selected;
+        Listing { revision, more, count, found, values, at, db }
     }
 
     /// The entries that are not taken yet.
@@ -66,7 +66,7 @@ impl Listing {
 
     /// True if `take` needs no disk for the remaining entries.
     pub fn is_in_memory(&self) -> bool {
-        !self.values || self.found.as_slice().iter().all(|found| found.value_in_history().is_none())
+        !self.values || self.found.as_slice().iter().all(|found| found.value_in_changes().is_none())
     }
 
     /// Takes the next entries: about `max_bytes` of keys and values, and at least one entry if any remain. Calls `each`
@@ -79,9 +79,9 @@ impl Listing {
         max_bytes: usize,
         each: &mut dyn FnMut(Entry<'_>, &[&[u8]]),
     ) -> Result<(), Error> {
-        let base = match &self.base {
-            Some(base) => Arc::clone(base),
-            None => keyspace.inner.shared.view_at(At::Revision(self.at.0))?.sources.base,
+        let db = match &self.db {
+            Some(db) => Arc::clone(db),
+            None => keyspace.inner.shared.view_at(At::Revision(self.at.0))?.sources.db,
         };
         let next = self.next(max_bytes);
         let taken = next.len();
@@ -89,10 +89,10 @@ impl Listing {
         // All reads and checks come before the first call of `each`, so that an error takes nothing.
         let mut on_disk = Vec::new();
         if self.values {
-            on_disk.extend(next.iter().filter_map(FoundVersion::value_in_history));
+            on_disk.extend(next.iter().filter_map(FoundVersion::value_in_changes));
         }
-        let pages = base.on_pages(&on_disk)?;
-        for (found, page) in next.iter().filter(|found| found.value_in_history().is_some()).zip(&pages) {
+        let pages = db.on_pages(&on_disk)?;
+        for (found, page) in next.iter().filter(|found| found.value_in_changes().is_some()).zip(&pages) {
             if page.value_len() != found.numbers().value_len {
                 let reason =
                     format!("index and history disagree about a length at revision {}", found.revision_pair().main.0);
@@ -104,7 +104,7 @@ impl Listing {
         let mut chunks = Vec::new();
         for found in next {
             chunks.clear();
-            if found.value_in_history().is_some()
+            if found.value_in_changes().is_some()
                 && let Some(page) = pages.next()
             {
                 chunks.extend(page.chunks());
@@ -132,7 +132,7 @@ impl Listing {
 
     /// Unpins the old pages. Later values are read from the current database file, at the same revision.
     pub fn release(&mut self) {
-        self.base = None;
+        self.db = None;
     }
 }
 

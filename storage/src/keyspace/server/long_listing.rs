@@ -125,7 +125,7 @@ impl WholeList {
             found: found.into_iter(),
             values: self.values,
             at: self.at.main,
-            base: pinned.map(|sources| sources.base.clone()),
+            db: pinned.map(|sources| sources.db.clone()),
         })
     }
 }

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::db::copy::transfer::{self, StatePieces};
-use crate::db::{self, Base, Garbage};
+use crate::db::{self, Db, Garbage};
 use crate::dir::{Contents, Directory};
 use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
 use crate::engine::fingerprints::access_checksum;
 use crate::engine::maintain::scrub::ScrubRun;
-use crate::engine::space::{Limits, LogKind};
+use crate::engine::space::{Limits, WalKind};
 use crate::fs::Ballast;
 use crate::keyspace::Keyspace;
 use crate::keyspace::leases::done;
-use crate::keyspace::lifecycle::{log_end, open};
+use crate::keyspace::lifecycle::{open, wal_end};
 use crate::keyspace::pending::{Pending, block_on};
-use crate::memtable::PartData;
+use crate::memtable::MemtableData;
 use crate::memtable::rows::WriterRow;
 use crate::model::error::Error;
 use crate::model::meters::Meters;
@@ -26,7 +26,7 @@ use crate::model::types::{Digest, MemberId, Position, WriterId};
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::recovery::RecoveredState;
 use crate::mvcc::apply::{State, raise};
-use crate::wal::{LocalLog, Log, TERM_WRITER, ValueFiles};
+use crate::wal::{LocalWal, TERM_WRITER, ValueFiles, Wal};
 
 impl Keyspace {
     /// As `barrier`, without blocking. On a shared log it waits as long as there is no quorum.
@@ -58,7 +58,8 @@ impl Keyspace {
         self.inner.shared.published().alarms_asked_for.contains(&alarm)
     }
 
-    /// Clears the NOSPACE that a member has raised by itself, and none that an operator has. Replies whether there was one.
+    /// Clears the NOSPACE that a member has raised by itself, and none that an operator has. Replies whether there was
+    /// one.
     #[doc(hidden)]
     pub fn clear_shortage_of(&self, member: MemberId) -> Pending<bool> {
         self.send(Command::OutOfSpace(member, false), |reply| done(reply).map(|(_, was_raised)| was_raised))
@@ -71,14 +72,14 @@ impl Keyspace {
         let shared = &self.inner.shared;
         block_on(shared.applied_up_to(position))?;
         self.flush()?;
-        Ok(StatePieces::new(shared.view().sources.base))
+        Ok(StatePieces::new(shared.view().sources.db))
     }
 }
 
 /// A locked data directory that is, or is to become, that of a member.
 ///
-/// The shared log keeps its own records in `raft/`. The identity file changes last in each conversion, so a crash leaves
-/// the old kind of directory or the new one. Every method may fail with `Io`, `Corrupt` or `NoSpace`.
+/// The shared log keeps its own records in `raft/`. The identity file changes last in each conversion, so a crash
+/// leaves the old kind of directory or the new one. Every method may fail with `Io`, `Corrupt` or `NoSpace`.
 #[derive(Debug)]
 pub struct MemberDirectory {
     directory: Directory,
@@ -123,23 +124,23 @@ impl MemberDirectory {
     pub fn lock(dir: &Path, options: Options, environment: &Environment) -> Result<MemberDirectory, Error> {
         if !Keyspace::is_new(dir, environment)? && !MemberDirectory::exists(dir, environment)? {
             // A lease may expire meanwhile, and only the memory in `options` is known to exist.
-            let single = Keyspace::builder(dir).options(options.clone()).deletion_bytes(options.recent_bytes);
+            let single = Keyspace::builder(dir).options(options.clone()).deletion_bytes(options.memtable_bytes);
             single.environment(environment.clone()).defer_raise().open()?.close_flushed()?;
         }
         let mut directory = Directory::open_any(&environment.fs, dir, environment.entropy.as_ref())?;
-        directory.clear_unused_log()?;
+        directory.clear_unused_wal()?;
         let (ballast, environment) = open::ballast(&directory, &options, environment)?;
         // A directory with a WAL that will be refused stays as the previous release has left it.
         if directory.end_file().is_some()
-            || LocalLog::open_read_only(Arc::clone(&environment.fs), &directory.log(), directory.identity.log).is_ok()
+            || LocalWal::open_read_only(Arc::clone(&environment.fs), &directory.wal(), directory.identity.wal).is_ok()
         {
             directory.take_current_names(&environment.fs)?;
         }
         if !directory.fresh && !directory.identity.replicated {
             // The log is about to be deleted.
-            let base = Base::open(&environment.fs, &directory.base(), options.cache_bytes)?;
-            let relocated = base.relocate_all();
-            base.halt();
+            let db = Db::open(&environment.fs, &directory.db(), options.cache_bytes)?;
+            let relocated = db.relocate_all();
+            db.halt();
             relocated?;
         }
         Ok(MemberDirectory::new(directory, ballast, environment, options))
@@ -165,11 +166,11 @@ impl MemberDirectory {
         if !directory.is_as_filled() {
             return Err(refusal());
         }
-        directory.clear_unused_log()?;
+        directory.clear_unused_wal()?;
         let (ballast, environment) = open::ballast(&directory, &options, environment)?;
-        let base = Base::open(&environment.fs, &directory.base(), options.cache_bytes)?;
-        let digest = clear_alarms(&base).and_then(|()| digest_of_state(&base));
-        base.halt();
+        let db = Db::open(&environment.fs, &directory.db(), options.cache_bytes)?;
+        let digest = clear_alarms(&db).and_then(|()| digest_of_state(&db));
+        db.halt();
         Ok((MemberDirectory::new(directory, ballast, environment, options), digest?))
     }
 
@@ -185,9 +186,9 @@ impl MemberDirectory {
     /// was recovered from, if the database file does not show it.
     #[doc(hidden)]
     pub fn mark_for_raise(&self, state: Option<RecoveredState>, last: Position) -> Result<(), Error> {
-        let base = Base::open(&self.environment.fs, &self.directory.base(), self.options.cache_bytes)?;
-        let marked = raise::mark(&base, state, last);
-        base.halt();
+        let db = Db::open(&self.environment.fs, &self.directory.db(), self.options.cache_bytes)?;
+        let marked = raise::mark(&db, state, last);
+        db.halt();
         marked
     }
 
@@ -223,7 +224,7 @@ impl MemberDirectory {
     #[doc(hidden)]
     pub fn remove_database_file(&self) -> Result<(), Error> {
         let fs = &self.environment.fs;
-        let file = self.directory.base();
+        let file = self.directory.db();
         let removed = fs.remove(&file).and_then(|()| fs.sync_dir(self.directory.path()));
         removed.map_err(|error| Error::io(format!("remove {}", file.display()), &error))
     }
@@ -234,33 +235,33 @@ impl MemberDirectory {
             return Ok(None);
         }
         let fs = &self.environment.fs;
-        let file = self.directory.base();
+        let file = self.directory.db();
         let found = fs.metadata(&file).map_err(|error| Error::io(format!("look at {}", file.display()), &error))?;
         found.map(|_| Ok(db::reached(fs, &file)?.position)).transpose()
     }
 
     /// Opens the log in `raft/`. It is empty unless the directory is a member's. Its id is random. A torn frame is cut
     /// before the first change of the log, or by `open`.
-    pub fn open_records(&self) -> Result<LocalLog, Error> {
+    pub fn open_records(&self) -> Result<LocalWal, Error> {
         let fs = &self.environment.fs;
-        let id = self.directory.identity.log;
+        let id = self.directory.identity.wal;
         let dir = self.directory.records();
-        let log = if self.is_member() {
+        let wal = if self.is_member() {
             self.directory.open_unchanged(fs, |unchanged| {
-                let mut log = LocalLog::open(unchanged, &dir, id, self.options.segment_bytes)?;
-                log_end::check(fs, &self.directory, &mut log).map(|()| log)
+                let mut wal = LocalWal::open(unchanged, &dir, id, self.options.segment_bytes)?;
+                wal_end::check(fs, &self.directory, &mut wal).map(|()| wal)
             })?
         } else {
-            LocalLog::create(Arc::clone(fs), &dir, id, self.options.segment_bytes)?
+            LocalWal::create(Arc::clone(fs), &dir, id, self.options.segment_bytes)?
         };
         // The log may be trimmed before the keyspace opens.
         if self.is_member() && self.flushed()?.is_some() {
-            db::pin_value_files(fs, &self.directory.base(), &self.value_files)?;
+            db::pin_value_files(fs, &self.directory.db(), &self.value_files)?;
         }
         // A member keeps a tail of this size for others that lag.
-        let log = log.reusing_for(self.options.recent_bytes.saturating_mul(2)).keeping(&self.value_files);
-        let log = log.timed(Arc::clone(&self.environment.clock), Arc::clone(&self.meters.log));
-        Ok(log.growing(&self.options, Limits::new(&self.options, LogKind::Shared).log))
+        let wal = wal.reusing_for(self.options.memtable_bytes.saturating_mul(2)).keeping(&self.value_files);
+        let wal = wal.timed(Arc::clone(&self.environment.clock), Arc::clone(&self.meters.wal));
+        Ok(wal.growing(&self.options, Limits::new(&self.options, WalKind::Shared).wal))
     }
 
     /// Checks, after `open_records`, that the value files of the database file are there. Changes nothing.
@@ -293,7 +294,7 @@ impl MemberDirectory {
         arrived: impl FnOnce(Position) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let fs = &self.environment.fs;
-        let file = self.directory.base();
+        let file = self.directory.db();
         self.directory.remove_leftovers()?;
         let new = db::unfinished(&file);
         let received = transfer::receive(fs, &new, self.options.cache_bytes, chunks).and_then(arrived);
@@ -309,45 +310,45 @@ impl MemberDirectory {
     /// Makes the directory a member's, with an empty keyspace if it has none.
     pub fn become_member(&mut self, cluster: u64, member: MemberId) -> Result<(), Error> {
         if self.flushed()?.is_none() {
-            Base::create(&self.environment.fs, &self.directory.base(), self.options.cache_bytes)?.halt();
+            Db::create(&self.environment.fs, &self.directory.db(), self.options.cache_bytes)?.halt();
         }
         let identity = &mut self.directory.identity;
         identity.cluster = cluster;
         identity.member = member;
         identity.replicated = true;
         self.directory.complete()?;
-        self.directory.clear_unused_log()
+        self.directory.clear_unused_wal()
     }
 
     /// Opens the keyspace of a member on its shared log.
-    pub fn open(self, log: Box<dyn Log>) -> Result<Keyspace, Error> {
+    pub fn open(self, wal: Box<dyn Wal>) -> Result<Keyspace, Error> {
         let MemberDirectory { directory, ballast, environment, options, meters, value_files, deletion_bytes, .. } =
             self;
-        let mut base = open::open_base(&directory, &environment.fs, &options)?;
-        base.share_value_files(&value_files).inspect_err(|_| base.halt())?;
+        let mut db = open::open_db(&directory, &environment.fs, &options)?;
+        db.share_value_files(&value_files).inspect_err(|_| db.halt())?;
         let limits = (&options, deletion_bytes);
-        let opened = open::start(directory, base, log, meters, (ScrubRun::default(), ballast), limits, &environment)?;
+        let opened = open::start(directory, db, wal, meters, (ScrubRun::default(), ballast), limits, &environment)?;
         Ok(Keyspace::new(opened, &environment))
     }
 
     /// Applies all of `log`, and makes the directory that of a single node.
-    pub fn become_single(self, log: Box<dyn Log>) -> Result<(), Error> {
+    pub fn become_single(self, wal: Box<dyn Wal>) -> Result<(), Error> {
         let path = self.directory.path().to_owned();
         let options = self.options.clone();
         let Environment { fs, entropy, .. } = self.environment.clone();
-        self.open(log)?.close_flushed()?;
+        self.open(wal)?.close_flushed()?;
         let mut directory = Directory::open_any(&fs, &path, entropy.as_ref())?;
-        let base = Base::open(&fs, &directory.base(), options.cache_bytes)?;
+        let db = Db::open(&fs, &directory.db(), options.cache_bytes)?;
         // The member's log is about to be deleted.
-        base.relocate_all().and_then(|()| end_terms(&base)).inspect_err(|_| base.halt())?;
-        let applied = base.reader()?.applied();
-        base.halt();
+        db.relocate_all().and_then(|()| end_terms(&db)).inspect_err(|_| db.halt())?;
+        let applied = db.reader()?.applied();
+        db.halt();
         directory.identity.replicated = false;
-        let dir = directory.log();
-        let id = directory.identity.log;
-        LocalLog::create_at(fs, &dir, id, options.segment_bytes, applied.position.next(), applied.digest)?;
+        let dir = directory.wal();
+        let id = directory.identity.wal;
+        LocalWal::create_at(fs, &dir, id, options.segment_bytes, applied.position.next(), applied.digest)?;
         directory.complete()?;
-        directory.clear_unused_log()
+        directory.clear_unused_wal()
     }
 }
 
@@ -356,30 +357,30 @@ impl Keyspace {
     fn close_flushed(self) -> Result<(), Error> {
         self.close()?;
         let head = self.inner.shared.published();
-        if head.sources.base.applied().position == head.position { Ok(()) } else { Err(Error::NoSpace) }
+        if head.sources.db.applied().position == head.position { Ok(()) } else { Err(Error::NoSpace) }
     }
 }
 
-fn clear_alarms(base: &Base) -> Result<(), Error> {
-    let mut part = PartData { applied: base.reader()?.applied(), ..PartData::default() };
-    part.alarms.extend(base.small_tables()?.alarms.into_iter().map(|alarm| (alarm, false)));
-    if part.alarms.is_empty() {
+fn clear_alarms(db: &Db) -> Result<(), Error> {
+    let mut memtable = MemtableData { applied: db.reader()?.applied(), ..MemtableData::default() };
+    memtable.alarms.extend(db.small_tables()?.alarms.into_iter().map(|alarm| (alarm, false)));
+    if memtable.alarms.is_empty() {
         return Ok(());
     }
-    base.reserve(&part, Garbage::Leave)?;
-    base.flush(&part, Garbage::Leave).map(drop)
+    db.reserve(&memtable, Garbage::Leave)?;
+    db.flush(&memtable, Garbage::Leave).map(drop)
 }
 
 /// The digest of an import covers everything but users and roles.
-fn digest_of_state(base: &Base) -> Result<Digest, Error> {
-    let state = State::new(base.small_tables()?);
+fn digest_of_state(db: &Db) -> Result<Digest, Error> {
+    let state = State::new(db.small_tables()?);
     Ok(state.applied.digest.chain(&access_checksum(&state.access).to_le_bytes()))
 }
 
 /// Marks the state of a former member as one without terms, so that each start restarts the leases again.
-pub(crate) fn end_terms(base: &Base) -> Result<(), Error> {
-    let mut part = PartData { applied: base.reader()?.applied(), ..PartData::default() };
-    part.writers.insert(TERM_WRITER, WriterRow { generation: 0, writer: WriterId(0), number: 0 });
-    base.reserve(&part, Garbage::Leave)?;
-    base.flush(&part, Garbage::Leave).map(drop)
+pub(crate) fn end_terms(db: &Db) -> Result<(), Error> {
+    let mut memtable = MemtableData { applied: db.reader()?.applied(), ..MemtableData::default() };
+    memtable.writers.insert(TERM_WRITER, WriterRow { generation: 0, writer: WriterId(0), number: 0 });
+    db.reserve(&memtable, Garbage::Leave)?;
+    db.flush(&memtable, Garbage::Leave).map(drop)
 }

@@ -77,7 +77,7 @@ impl Keyspace {
     /// Resolves when a frame shows that its writer has another log than this member. Only a quorum can tell which of
     /// the two is wrong. A single node never gets such a frame.
     #[doc(hidden)]
-    pub fn other_history_seen(&self) -> Pending<()> {
+    pub fn divergence_seen(&self) -> Pending<()> {
         let agreement = self.inner.shared.sequencer.agreement().map(Arc::clone);
         Pending::new(async move {
             match agreement {

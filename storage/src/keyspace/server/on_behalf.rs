@@ -134,7 +134,7 @@ impl OnBehalf<'_> {
         effort_max: usize,
         pick: fn(Reply) -> Option<T>,
     ) -> Pending<Judged<Committed<T>>> {
-        // A caller without the permission must not fill the queue and the log, or raise an alarm.
+        // A caller without the permission must not fill the queue and the WAL, or raise an alarm.
         let early = permissions::without_leases(&self.keyspace.inner.shared.access.borrow(), &self.caller, &command);
         if early.is_ok() {
             return self.queue(command, effort_max, pick);

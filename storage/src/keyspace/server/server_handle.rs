@@ -128,7 +128,7 @@ impl ServerHandle<'_> {
 
     /// True if corruption has ended the writes.
     pub fn is_read_only(self) -> bool {
-        self.0.inner.shared.base().verdict().check_writable().is_err()
+        self.0.inner.shared.db().verdict().check_writable().is_err()
     }
 
     /// As [`Keyspace::failed`], for a server, which goes on with a keyspace that is read-only.
@@ -138,18 +138,18 @@ impl ServerHandle<'_> {
 
     /// The error that has ended the keyspace because its data directory is gone. Reads and snapshots still work.
     pub fn directory_loss(self) -> Option<Error> {
-        self.0.inner.shared.base().value_files().open_files().loss()
+        self.0.inner.shared.db().value_files().open_files().loss()
     }
 
     /// What has become of that directory, as of half a second ago.
     #[doc(hidden)]
     pub fn kind_of_directory_loss(self) -> Option<DirectoryLoss> {
-        self.0.inner.shared.base().value_files().open_files().kind_of_loss()
+        self.0.inner.shared.db().value_files().open_files().kind_of_loss()
     }
 
     /// True if the data directory is gone. It looks at the disk, which may block.
     pub fn has_lost_directory(self) -> bool {
-        self.0.inner.shared.base().value_files().open_files().check_directory().is_err()
+        self.0.inner.shared.db().value_files().open_files().check_directory().is_err()
     }
 
     /// The last correction of the kept history's times since the previous call.
@@ -177,7 +177,7 @@ impl ServerHandle<'_> {
 
     /// One line for each file that was found deleted, replaced or truncated since the last call.
     pub fn take_file_reports(self) -> Vec<String> {
-        self.0.inner.shared.base().value_files().open_files().take_reports()
+        self.0.inner.shared.db().value_files().open_files().take_reports()
     }
 }
 

@@ -73,11 +73,11 @@ impl Keyspace {
         }
     }
 
-    /// Adds up the stored bytes that the flushed changes after `behind` and up to `upto` have replaced or deleted. Takes
-    /// one bounded step, and also returns the revision that it reached. Blocks on the disk. Errors: `Io`.
+    /// Adds up the stored bytes that the flushed changes after `behind` and up to `upto` have replaced or deleted.
+    /// Takes one bounded step, and also returns the revision that it reached. Blocks on the disk. Errors: `Io`.
     #[doc(hidden)]
     pub fn bytes_replaced(&self, behind: Revision, upto: Revision) -> Result<(u64, Revision), Error> {
-        self.inner.shared.view().sources.base.bytes_replaced(behind, upto)
+        self.inner.shared.view().sources.db.bytes_replaced(behind, upto)
     }
 
     /// True if the compactor of a Kubernetes apiserver uses this store: its key exists, or has a watch of its own.

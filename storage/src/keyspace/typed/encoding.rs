@@ -10,7 +10,7 @@ pub trait Encoding<T>: Send + Sync {
     fn decode(&self, bytes: &[u8]) -> Result<T, BoxError>;
 }
 
-/// JSON through serde, which the commands `history` and `diff` and the web UI can show.
+/// JSON through serde, which the commands `changes` and `diff` and the web UI can show.
 #[cfg(feature = "json")]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Json;

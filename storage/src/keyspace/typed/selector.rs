@@ -32,7 +32,7 @@ impl<T> Selector<T> {
 
         // Only a compaction at this very revision hides the previous version. A guess could lose a deletion.
         if previous.is_none() && current.as_ref().is_none_or(|kv| kv.version > 1) {
-            return Err(Error::Compacted { asked: revision.0 - 1, floor: revision.0 }.into());
+            return Err(Error::Compacted { asked: revision.0 - 1, compacted: revision.0 }.into());
         }
 
         let current = current.map(|kv| codec.object(&kv)).transpose()?.filter(|object| self.matches(object));

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::access::role::{Permission, Role};
 use crate::model::access::{Access, AccessError, Judged, PasswordHash, ROOT, User};
 
-/// A change of users and roles. The log records it: new variants go last.
+/// A change of users and roles. The WAL records it: new variants go last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum AccessChange {

@@ -8,7 +8,7 @@ use crate::model::access::role::{KeySpans, Role, SpanEnd};
 use crate::model::access::{Access, AccessError, Judged, ROOT, User};
 use crate::model::request::{DeleteRange, KeyRange, Op, Put, PutValue, RangeEnd, Txn};
 
-/// The sender of a request, and the proof of the name. The log records it: new variants go last.
+/// The sender of a request, and the proof of the name. The WAL records it: new variants go last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Caller {

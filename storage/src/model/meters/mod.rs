@@ -36,7 +36,7 @@ pub(crate) struct Meters {
     pub(crate) deletes: Counter,
     /// Transactions of more than one operation.
     pub(crate) txns: Counter,
-    /// Commands that were taken from the queue and did not get into the log.
+    /// Commands that were taken from the queue and did not get into the WAL.
     pub(crate) failed: Counter,
     pub(crate) leases_granted: Counter,
     pub(crate) leases_revoked: Counter,
@@ -44,11 +44,11 @@ pub(crate) struct Meters {
     pub(crate) leases_expired: Counter,
     pub(crate) lease_ttl: Histogram,
     pub(crate) events_taken: Counter,
-    pub(crate) log: Arc<LogMeters>,
+    pub(crate) wal: Arc<WalMeters>,
     /// Applying a frame.
     pub(crate) apply: Histogram,
     pub(crate) slow_applies: Counter,
-    /// Every durable commit of base.
+    /// Every durable commit of the database file.
     pub(crate) commit: Histogram,
     pub(crate) flush: Histogram,
     /// The times that writes stopped for a flush, and their length so far.
@@ -66,9 +66,9 @@ pub(crate) struct Meters {
     pub(crate) sweeping: Mutex<Sweeping>,
 }
 
-/// The meters of the log.
+/// The meters of the WAL.
 #[derive(Debug)]
-pub(crate) struct LogMeters {
+pub(crate) struct WalMeters {
     pub(crate) write: Histogram,
     pub(crate) sync: Histogram,
     pub(crate) bytes: Counter,
@@ -102,7 +102,7 @@ impl Default for Meters {
             leases_expired: Counter::default(),
             lease_ttl: Histogram::new(1, 24, 1.0),
             events_taken: Counter::default(),
-            log: Arc::default(),
+            wal: Arc::default(),
             apply: Histogram::of_seconds(100_000, 20),
             slow_applies: Counter::default(),
             commit: disk(),
@@ -123,9 +123,9 @@ impl Default for Meters {
     }
 }
 
-impl Default for LogMeters {
-    fn default() -> LogMeters {
-        LogMeters { write: disk(), sync: disk(), bytes: Counter::default() }
+impl Default for WalMeters {
+    fn default() -> WalMeters {
+        WalMeters { write: disk(), sync: disk(), bytes: Counter::default() }
     }
 }
 

@@ -88,7 +88,7 @@ impl Command {
         if let Command::OnBehalf(_, action) = self { action } else { self }
     }
 
-    /// The number that names its kind in the log.
+    /// The number that names its kind in the WAL.
     pub(crate) fn kind(&self) -> u8 {
         match self {
             Command::Put(_) => kind::PUT,
@@ -193,7 +193,7 @@ impl Command {
         })
     }
 
-    /// True if the command is accepted even when `recent` is full: it uses almost no memory and may free space.
+    /// True if the command is accepted even when the memtables are full: it uses almost no memory and may free space.
     pub(crate) fn needs_no_memory(&self) -> bool {
         matches!(
             self.action(),
@@ -219,7 +219,7 @@ impl Command {
 #[doc(hidden)]
 pub const BUMP_UNIT: i64 = 1_000_000;
 
-/// The largest command, in bytes: it fits a frame of its own. A request takes about its own size in the log.
+/// The largest command, in bytes: it fits a frame of its own. A request takes about its own size in the WAL.
 pub const COMMAND_BYTES_MAX: usize = MAX_FRAME_LEN - 1024;
 
 /// The largest command that `KeyspaceBuilder::allow_commands_up_to` can allow, in bytes.

@@ -65,10 +65,10 @@ impl Command {
 impl DeletionCounter<'_> {
     /// An upper bound for the cost of all `commands` and any expiries together. Reads no key.
     pub(crate) fn bound<'c>(&self, mut commands: impl Iterator<Item = &'c Command>) -> usize {
-        let base = &self.sources.base;
-        let live_bytes = base.data_bytes() - base.old_data_bytes();
-        let stored = base.changes_stored().saturating_mul(Change::OVERHEAD as u64).saturating_add(live_bytes);
-        let every_key = usize::try_from(stored).unwrap_or(usize::MAX).saturating_add(self.sources.recent_weight());
+        let db = &self.sources.db;
+        let live_bytes = db.data_bytes() - db.old_data_bytes();
+        let stored = db.changes_stored().saturating_mul(Change::OVERHEAD as u64).saturating_add(live_bytes);
+        let every_key = usize::try_from(stored).unwrap_or(usize::MAX).saturating_add(self.sources.memtable_weight());
 
         // Neither a lease's row nor a previous version weighs more than the put itself.
         let has_previous = commands.any(|command| command.range_deletions().iter().any(|delete| delete.prev_kv));

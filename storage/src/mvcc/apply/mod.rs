@@ -5,11 +5,11 @@
 //! numbers and no free space. Its time comes from the frame's header.
 //!
 //! For each command, apply checks the alarms and the caller's permissions, assigns the next revision if a key changes,
-//! and stores the changes in the active memtable (`recent`). It reads the database file, but never writes to it. A
+//! and stores the changes in the active memtable. It reads the database file, but never writes to it. A
 //! compaction only raises the compacted revision here: `engine/maintain` deletes the old versions later.
 //!
 //! A refused command is an ordinary *outcome*, and changes nothing. Apply itself fails only if the disk fails, if data
-//! is corrupt, or if the log does not continue the state. Such an error ends the keyspace.
+//! is corrupt, or if the WAL does not continue the state. Such an error ends the keyspace.
 //!
 //! | file | contains |
 //! |---|---|
@@ -131,12 +131,12 @@ pub(crate) struct Incoming<'a> {
     /// The chained digest up to and including this frame.
     pub(crate) digest: Digest,
     pub(crate) commands: &'a [Command],
-    /// The bytes that the frame takes in the log.
+    /// The bytes that the frame takes in the WAL.
     pub(crate) len: usize,
 }
 
 impl State {
-    /// Applies the next frame of the log. Its changes go into the active memtable, above the published revision, so no
+    /// Applies the next frame of the WAL. Its changes go into the active memtable, above the published revision, so no
     /// reader sees them yet.
     pub(crate) fn apply(&mut self, sources: &Sources, frame: &Incoming<'_>) -> Result<Effects, Error> {
         self.check_continuity(frame)?;
@@ -232,7 +232,7 @@ impl State {
     fn compact(&mut self, revision: i64) -> Outcome {
         let Applied { revision: current, compacted, .. } = self.applied;
         if revision <= compacted.0 {
-            return Err(Error::Compacted { asked: revision, floor: compacted.0 });
+            return Err(Error::Compacted { asked: revision, compacted: compacted.0 });
         }
         if revision > current.0 {
             return Err(Error::Future { asked: revision, current: current.0 });
@@ -255,11 +255,12 @@ impl State {
         Ok(Reply::Done(begins, compacts))
     }
 
-    /// Tells the active part that a frame begins: a partial flush may end here, and the frame takes space in the WAL.
+    /// Tells the active memtable that a frame begins: a partial flush may end here, and the frame takes space in the
+    /// WAL.
     fn begin_frame(&self, sources: &Sources, frame: &Incoming<'_>) {
         let mut active = sources.active.write();
         active.record_cut(self.applied);
-        active.log_bytes += frame.len.next_multiple_of(LOG_SECTOR);
+        active.log_bytes += frame.len.next_multiple_of(WAL_SECTOR);
     }
 
     /// Checks that the frame has the next position. On a single node, also checks that its writer had this very state.
@@ -267,7 +268,7 @@ impl State {
     /// On a shared log, a different digest means that the writer has diverged. That must not stop the healthy members.
     /// The writer's commands are still valid, so they are applied, and their conditions are evaluated again.
     fn check_continuity(&self, frame: &Incoming<'_>) -> Result<(), Error> {
-        let mismatch = |reason: String| Err(Error::LogMismatch { position: frame.position, reason });
+        let mismatch = |reason: String| Err(Error::WalMismatch { position: frame.position, reason });
         if frame.position != self.applied.position.next() {
             return mismatch(format!("expected the frame that follows position {}", self.applied.position));
         }
@@ -308,7 +309,7 @@ impl State {
         if header.number > expected && self.term() == 0 {
             let reason =
                 format!("found frame {} of writer {}, but expected frame {expected}", header.number, header.writer);
-            return Err(Error::LogMismatch { position: frame.position, reason });
+            return Err(Error::WalMismatch { position: frame.position, reason });
         }
         if header.number != expected {
             return Ok(false);
@@ -429,11 +430,11 @@ impl State {
         self.alarms.contains(&(member, AlarmRow::NoSpace))
     }
 
-    /// Stores the applied state in the active part, just before that part is frozen.
-    pub(crate) fn seal(&self, part: &Arc<crate::memtable::Part>) {
-        part.write().applied = self.applied;
+    /// Stores the applied state in the active memtable, just before that memtable is frozen.
+    pub(crate) fn seal(&self, memtable: &Arc<crate::memtable::Memtable>) {
+        memtable.write().applied = self.applied;
     }
 }
 
-/// Frames in a log on a disk begin at multiples of this, in bytes.
-const LOG_SECTOR: usize = 512;
+/// Frames in a WAL on a disk begin at multiples of this, in bytes.
+const WAL_SECTOR: usize = 512;

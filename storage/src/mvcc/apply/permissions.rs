@@ -1,6 +1,6 @@
-//! Authorizes a command (RBAC) by the users and roles that are in force at its position in the log.
+//! Authorizes a command (RBAC) by the users and roles that are in force at its position in the WAL.
 //!
-//! So a permission that was revoked earlier in the log never authorizes a write, however long that write was queued.
+//! So a permission that was revoked earlier in the WAL never authorizes a write, however long that write was queued.
 
 use std::collections::BTreeSet;
 

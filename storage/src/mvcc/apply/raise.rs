@@ -1,17 +1,17 @@
 //! The raise of the revision after a recovery, so that no revision of a lost write is given out again.
 //!
 //! The members of a cluster have different clocks, and a survivor has frames that it has not applied yet. So a recovery
-//! only *marks* the database file. A start that finds the mark logs a raise before it serves, and applying that removes the
-//! mark. Mark and revision change in the same flush, so no crash loses the raise.
+//! only *marks* the database file. A start that finds the mark logs a raise before it serves, and applying that removes
+//! the mark. Mark and revision change in the same flush, so no crash loses the raise.
 //!
-//! Each member of a restored cluster may log a raise. A raise names the compacted revision that its writer saw, and changes
-//! it, so only the first takes effect.
+//! Each member of a restored cluster may log a raise. A raise names the compacted revision that its writer saw, and
+//! changes it, so only the first takes effect.
 //!
-//! A marked file has the feature `pending-raise`. So an earlier release never has a state to which a raise applies, and the
-//! record needs no new version of the log.
+//! A marked file has the feature `pending-raise`. So an earlier release never has a state to which a raise applies, and
+//! the record needs no new version of the WAL.
 
-use crate::db::{Base, Garbage};
-use crate::memtable::PartData;
+use crate::db::{Db, Garbage};
+use crate::memtable::MemtableData;
 use crate::memtable::rows::{RAISE_WRITER, RAISED, WriterRow};
 use crate::model::error::Error;
 use crate::model::types::{Position, Revision, WriterId};
@@ -19,18 +19,19 @@ use crate::mvcc::apply::recovery::RecoveredState;
 use crate::mvcc::apply::{Reply, State};
 use crate::mvcc::read::Sources;
 
-/// Marks the database file of a closed store. `state` is what the store was recovered from, if the file does not show it.
+/// Marks the database file of a closed store. `state` is what the store was recovered from, if the file does not show
+/// it.
 ///
 /// `last` ends the recovered frames. A raise among them belongs to an earlier recovery, and leaves this mark.
-pub(crate) fn mark(base: &Base, state: Option<RecoveredState>, last: Position) -> Result<(), Error> {
-    let applied = base.reader()?.applied();
+pub(crate) fn mark(db: &Db, state: Option<RecoveredState>, last: Position) -> Result<(), Error> {
+    let applied = db.reader()?.applied();
     let state = state.unwrap_or(RecoveredState { revision: applied.revision, time_ms: applied.time_ms });
     let generation = state.revision.max(Revision::FIRST).0.cast_unsigned();
 
-    let mut part = PartData { applied, ..PartData::default() };
-    part.writers.insert(RAISE_WRITER, WriterRow { generation, writer: WriterId(state.time_ms), number: last.0 });
-    base.reserve(&part, Garbage::Leave)?;
-    base.flush(&part, Garbage::Leave).map(drop)
+    let mut memtable = MemtableData { applied, ..MemtableData::default() };
+    memtable.writers.insert(RAISE_WRITER, WriterRow { generation, writer: WriterId(state.time_ms), number: last.0 });
+    db.reserve(&memtable, Garbage::Leave)?;
+    db.flush(&memtable, Garbage::Leave).map(drop)
 }
 
 impl State {

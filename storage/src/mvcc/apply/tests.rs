@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::*;
-use crate::db::Base;
+use crate::db::Db;
 use crate::fs::FileSystem;
 use crate::fs::sim::SimFs;
 use crate::model::request::{Key, Put, PutLease, PutValue};
@@ -15,15 +15,15 @@ struct Bench {
     state: State,
     sources: Sources,
     next: FrameHeader,
-    _base: Base,
+    _db: Db,
 }
 
 impl Bench {
     fn new() -> Bench {
         let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
         fs.create_dir(Path::new("/data")).unwrap();
-        let base = Base::create(&fs, Path::new("/data/base.redb"), 1 << 20).unwrap();
-        let sources = Sources::of_base(base.reader().unwrap());
+        let db = Db::create(&fs, Path::new("/data/base.redb"), 1 << 20).unwrap();
+        let sources = Sources::of_db(db.reader().unwrap());
         let next = FrameHeader {
             member: MemberId(1),
             generation: 1,
@@ -33,7 +33,7 @@ impl Bench {
             applied_digest: Digest::default(),
             time_ms: 5000,
         };
-        Bench { state: State::new(base.small_tables().unwrap()), sources, next, _base: base }
+        Bench { state: State::new(db.small_tables().unwrap()), sources, next, _db: db }
     }
 
     /// Applies a frame, in its writer's name or another's. Its bytes do not matter here, only how many they are.
@@ -121,7 +121,7 @@ fn a_gap_and_another_history_are_faults() {
     let mut bench = Bench::new();
     bench.go_on(0, &[put("a")]);
     let fault = |bench: &mut Bench, header| match bench.apply(header, &[put("a")]) {
-        Err(Error::LogMismatch { position, .. }) => position,
+        Err(Error::WalMismatch { position, .. }) => position,
         other => panic!("{other:?}"),
     };
     let gap = FrameHeader { number: bench.next.number + 1, ..bench.next };
@@ -135,7 +135,7 @@ fn a_gap_and_another_history_are_faults() {
     assert_eq!(bench.apply(behind, &[put("a")]).unwrap().outcomes.len(), 1);
     let (header, digest) = (bench.next, bench.next.applied_digest);
     let skipped = Incoming { header: &header, position: Position(9), digest, commands: &[], len: 0 };
-    assert!(matches!(bench.state.apply(&bench.sources, &skipped), Err(Error::LogMismatch { .. })));
+    assert!(matches!(bench.state.apply(&bench.sources, &skipped), Err(Error::WalMismatch { .. })));
 }
 
 #[test]

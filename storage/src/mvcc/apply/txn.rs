@@ -103,7 +103,7 @@ pub(crate) fn check_at(at: At, compacted: Revision, current: Revision) -> Result
     match at {
         At::Latest => Ok(()),
         At::Revision(asked) if asked > current.0 => Err(Error::Future { asked, current: current.0 }),
-        At::Revision(asked) if asked < compacted.0 => Err(Error::Compacted { asked, floor: compacted.0 }),
+        At::Revision(asked) if asked < compacted.0 => Err(Error::Compacted { asked, compacted: compacted.0 }),
         At::Revision(_) => Ok(()),
     }
 }

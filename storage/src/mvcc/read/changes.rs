@@ -1,5 +1,5 @@
-//! Reads changes in revision order, as a watch does: from base, then from the frozen memtable, then from the active
-//! one.
+//! Reads changes in revision order, as a watch does: from the database file, then from the frozen memtable, then from
+//! the active one.
 
 use std::sync::Arc;
 
@@ -23,16 +23,16 @@ impl Sources {
         max_bytes: usize,
         cut_bytes: usize,
     ) -> Result<Vec<Arc<Change>>, Error> {
-        let flushed = self.base.applied().revision;
+        let flushed = self.db.applied().revision;
         if from.main <= flushed {
-            let stored = self.base.changes_cut(from, upto.min(flushed), max_bytes, cut_bytes)?;
+            let stored = self.db.changes_cut(from, upto.min(flushed), max_bytes, cut_bytes)?;
             if !stored.is_empty() {
                 return Ok(stored);
             }
         }
 
-        for part in self.frozen.iter().chain(std::iter::once(&self.active)) {
-            let changes = part.changes(from, upto, max_bytes, cut_bytes);
+        for memtable in self.frozen.iter().chain(std::iter::once(&self.active)) {
+            let changes = memtable.changes(from, upto, max_bytes, cut_bytes);
             if !changes.is_empty() {
                 return Ok(changes);
             }

@@ -1,7 +1,7 @@
 //! Counts the keys of a range. A reply has the count of the whole range, even if a limit cuts the reply short.
 //!
-//! Counting scans the range, so two caches in `tally.rs` avoid it: the running counts of frequently requested ranges,
-//! and the count that one page of a list leaves for the next page.
+//! Counting scans the range, so two caches in `range_count.rs` avoid it: the running counts of frequently requested
+//! ranges, and the count that one page of a list leaves for the next page.
 
 use bytes::Bytes;
 

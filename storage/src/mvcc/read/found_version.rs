@@ -1,4 +1,5 @@
-//! The version of a key that a read has found, in a memtable or in base. A large value in base is not fetched yet.
+//! The version of a key that a read has found, in a memtable or in the database file. A large value in the database
+//! file is not fetched yet.
 
 use std::sync::Arc;
 
@@ -13,12 +14,12 @@ use crate::model::types::{Revision, RevisionPair};
 #[derive(Clone, Debug)]
 pub(crate) enum FoundVersion {
     /// In a memtable.
-    Recent(Arc<Change>),
-    /// In base. Boxed, so that long result lists are cheap to move.
-    Base(Box<StoredVersion>),
+    Memtables(Arc<Change>),
+    /// In the database file. Boxed, so that long result lists are cheap to move.
+    Db(Box<StoredVersion>),
 }
 
-/// A version in base, with its key and its revision pair.
+/// A version in the database file, with its key and its revision pair.
 #[derive(Clone, Debug)]
 pub(crate) struct StoredVersion {
     key: Bytes,
@@ -27,21 +28,21 @@ pub(crate) struct StoredVersion {
 }
 
 impl FoundVersion {
-    pub(super) fn in_base(key: Bytes, at: RevisionPair, version: Version) -> FoundVersion {
-        FoundVersion::Base(Box::new(StoredVersion { key, at, version }))
+    pub(super) fn in_db(key: Bytes, at: RevisionPair, version: Version) -> FoundVersion {
+        FoundVersion::Db(Box::new(StoredVersion { key, at, version }))
     }
 
     pub(crate) fn key(&self) -> &Bytes {
         match self {
-            FoundVersion::Recent(change) => &change.key,
-            FoundVersion::Base(found) => &found.key,
+            FoundVersion::Memtables(change) => &change.key,
+            FoundVersion::Db(found) => &found.key,
         }
     }
 
     pub(crate) fn revision_pair(&self) -> RevisionPair {
         match self {
-            FoundVersion::Recent(change) => change.at,
-            FoundVersion::Base(found) => found.at,
+            FoundVersion::Memtables(change) => change.at,
+            FoundVersion::Db(found) => found.at,
         }
     }
 
@@ -51,8 +52,8 @@ impl FoundVersion {
         // The list grows by doubling.
         let slot = 2 * std::mem::size_of::<FoundVersion>();
         match self {
-            FoundVersion::Recent(_) => slot,
-            FoundVersion::Base(found) => {
+            FoundVersion::Memtables(_) => slot,
+            FoundVersion::Db(found) => {
                 let value = self.value_in_memory().map_or(0, Bytes::len);
                 slot + std::mem::size_of::<StoredVersion>() + allocated(found.key.len()) + allocated(value)
             }
@@ -61,8 +62,8 @@ impl FoundVersion {
 
     pub(crate) fn is_tombstone(&self) -> bool {
         match self {
-            FoundVersion::Recent(change) => change.is_tombstone(),
-            FoundVersion::Base(found) => matches!(found.version, Version::Tombstone),
+            FoundVersion::Memtables(change) => change.is_tombstone(),
+            FoundVersion::Db(found) => matches!(found.version, Version::Tombstone),
         }
     }
 
@@ -82,17 +83,17 @@ impl FoundVersion {
     /// The numbers of a put; all zero for a tombstone.
     pub(crate) fn numbers(&self) -> VersionNumbers {
         match self {
-            FoundVersion::Recent(change) => match &change.kind {
+            FoundVersion::Memtables(change) => match &change.kind {
                 ChangeKind::Put { create, version, lease, value } => {
                     VersionNumbers { create: *create, version: *version, lease: *lease, value_len: value.len() }
                 }
                 ChangeKind::Tombstone => VersionNumbers::default(),
             },
-            FoundVersion::Base(found) => match &found.version {
+            FoundVersion::Db(found) => match &found.version {
                 Version::Put { create, version, lease, value } => {
                     let value_len = match value {
                         IndexValue::Inline(value) => value.len(),
-                        IndexValue::History(len) => usize::try_from(*len).unwrap_or(usize::MAX),
+                        IndexValue::InChanges(len) => usize::try_from(*len).unwrap_or(usize::MAX),
                     };
                     VersionNumbers { create: *create, version: *version, lease: *lease, value_len }
                 }
@@ -101,26 +102,26 @@ impl FoundVersion {
         }
     }
 
-    /// The revision pair under which `history` stores the value; `None` if there is nothing to fetch.
-    pub(crate) fn value_in_history(&self) -> Option<RevisionPair> {
+    /// The revision pair under which `changes` stores the value; `None` if there is nothing to fetch.
+    pub(crate) fn value_in_changes(&self) -> Option<RevisionPair> {
         match self {
-            FoundVersion::Base(found) => match found.version {
-                Version::Put { value: IndexValue::History(_), .. } => Some(found.at),
+            FoundVersion::Db(found) => match found.version {
+                Version::Put { value: IndexValue::InChanges(_), .. } => Some(found.at),
                 _ => None,
             },
-            FoundVersion::Recent(_) => None,
+            FoundVersion::Memtables(_) => None,
         }
     }
 
     /// The value, if it is in memory already. `None` for a tombstone, and for a value that must be fetched from
-    /// `history`.
+    /// `changes`.
     pub(crate) fn value_in_memory(&self) -> Option<&Bytes> {
         match self {
-            FoundVersion::Recent(change) => match &change.kind {
+            FoundVersion::Memtables(change) => match &change.kind {
                 ChangeKind::Put { value, .. } => Some(value),
                 ChangeKind::Tombstone => None,
             },
-            FoundVersion::Base(found) => match &found.version {
+            FoundVersion::Db(found) => match &found.version {
                 Version::Put { value: IndexValue::Inline(value), .. } => Some(value),
                 _ => None,
             },

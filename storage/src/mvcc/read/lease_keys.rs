@@ -14,8 +14,8 @@ const STEP: usize = 64;
 impl Sources {
     /// Two keys that enclose all keys of a lease; `None` if it has none.
     pub(crate) fn lease_bounds(&self, lease: LeaseId) -> Result<Option<(Bytes, Bytes)>, Error> {
-        let mut keys = self.base.lease_bounds(lease)?;
-        keys.extend(self.parts().flat_map(|part| part.lease_bounds(lease)));
+        let mut keys = self.db.lease_bounds(lease)?;
+        keys.extend(self.memtables().flat_map(|memtable| memtable.lease_bounds(lease)));
         Ok(keys.iter().min().cloned().zip(keys.iter().max().cloned()))
     }
 
@@ -40,10 +40,10 @@ impl Sources {
         let step = small!(STEP, 1);
         let mut start = Bytes::copy_from_slice(start);
         loop {
-            let stored = self.base.lease_keys_from(lease, &start, step + 1)?;
+            let stored = self.db.lease_keys_from(lease, &start, step + 1)?;
             let mut rows: BTreeMap<Bytes, bool> = stored.into_iter().map(|key| (key, true)).collect();
-            for part in self.frozen.iter().chain([&self.active]) {
-                rows.extend(part.lease_keys_from(lease, &start, step + 1));
+            for memtable in self.frozen.iter().chain([&self.active]) {
+                rows.extend(memtable.lease_keys_from(lease, &start, step + 1));
             }
 
             // Every source was read at least as far as this row.

@@ -3,13 +3,13 @@
 //! If that version is a tombstone, or if there is none, the key does not exist at that revision.
 //!
 //! A version lies in one of three sources. From the newest to the oldest they are the active memtable, the frozen
-//! memtable that is being flushed, and base, the database file. Every version in one source is newer than all versions
+//! memtable that is being flushed, and the database file. Every version in one source is newer than all versions
 //! in the next. So the first source that has a version at or below the revision has the answer. `Sources::get` does
 //! that for a key, and `Sources::scan` for a range.
 //!
 //! | file | reads |
 //! |---|---|
-//! | `range.rs` | a range request; `sort.rs` orders its keys, and `count.rs` and `tally.rs` count them |
+//! | `range.rs` | a range request; `sort.rs` orders its keys, and `count.rs` and `range_count.rs` count them |
 //! | `values.rs` | the large values of the versions that were found |
 //! | `changes.rs` | changes in revision order, for a watch |
 //! | `lease_keys.rs`, `times.rs` | the keys of a lease; the time of a revision |
@@ -20,8 +20,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::db::{BaseReader, Hollow, Tombstones};
-use crate::memtable::{Part, Scanned};
+use crate::db::{DbReader, Hollow, Tombstones};
+use crate::memtable::{Memtable, Scanned};
 use crate::model::change::Change;
 use crate::model::error::Error;
 use crate::model::types::RevisionPair;
@@ -32,9 +32,9 @@ mod found_version;
 mod lease_keys;
 mod preread;
 pub(crate) mod range;
+pub(crate) mod range_count;
 mod snapshot;
 mod sort;
-pub(crate) mod tally;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
@@ -50,12 +50,12 @@ pub(crate) use values::{KEY_VALUE_BYTES, fetch_values};
 #[derive(Clone, Debug)]
 pub(crate) struct Sources {
     /// The memtable that receives new changes.
-    pub(crate) active: Arc<Part>,
+    pub(crate) active: Arc<Memtable>,
     /// The memtable that is being flushed, if any.
-    pub(crate) frozen: Option<Arc<Part>>,
+    pub(crate) frozen: Option<Arc<Memtable>>,
     /// A read transaction of the database file. It keeps old pages of the file in use, so do not keep it for long.
-    pub(crate) base: Arc<BaseReader>,
-    /// Versions of base that were looked up in advance, for `apply`.
+    pub(crate) db: Arc<DbReader>,
+    /// Versions of the database file that were looked up in advance, for `apply`.
     pub(crate) known: Option<Arc<PrereadVersions>>,
     /// Only during a salvage: the versions of which some fields are lost. `apply` consults them; reads do
     /// not.
@@ -74,27 +74,27 @@ pub(crate) struct Chunk {
 impl Sources {
     /// The newest version of `key` at or below `at`, which may be a tombstone. The first source that has one wins.
     pub(crate) fn get(&self, key: &[u8], at: RevisionPair) -> Result<Option<FoundVersion>, Error> {
-        if let Some(change) = self.get_recent(key, at) {
-            return Ok(Some(FoundVersion::Recent(change)));
+        if let Some(change) = self.get_from_memtables(key, at) {
+            return Ok(Some(FoundVersion::Memtables(change)));
         }
 
-        let Some((written_at, version)) = self.base.get(key, at)? else { return Ok(None) };
-        Ok(Some(FoundVersion::in_base(Bytes::copy_from_slice(key), written_at, version)))
+        let Some((written_at, version)) = self.db.get(key, at)? else { return Ok(None) };
+        Ok(Some(FoundVersion::in_db(Bytes::copy_from_slice(key), written_at, version)))
     }
 
     /// The version of `key` that a client sees at `at`; `None` if the key does not exist then. Unlike `get`, it does
     /// not search the kept history for a tombstone.
     pub(crate) fn get_live(&self, key: &[u8], at: RevisionPair) -> Result<Option<FoundVersion>, Error> {
-        if let Some(change) = self.get_recent(key, at) {
-            return Ok(if change.is_tombstone() { None } else { Some(FoundVersion::Recent(change)) });
+        if let Some(change) = self.get_from_memtables(key, at) {
+            return Ok(if change.is_tombstone() { None } else { Some(FoundVersion::Memtables(change)) });
         }
 
-        let Some((written_at, version)) = self.get_live_in_base(key, at)? else { return Ok(None) };
-        Ok(Some(FoundVersion::in_base(Bytes::copy_from_slice(key), written_at, version)))
+        let Some((written_at, version)) = self.get_live_in_db(key, at)? else { return Ok(None) };
+        Ok(Some(FoundVersion::in_db(Bytes::copy_from_slice(key), written_at, version)))
     }
 
-    fn get_recent(&self, key: &[u8], at: RevisionPair) -> Option<Arc<Change>> {
-        self.parts().find_map(|part| part.get(key, at))
+    fn get_from_memtables(&self, key: &[u8], at: RevisionPair) -> Option<Arc<Change>> {
+        self.memtables().find_map(|memtable| memtable.get(key, at))
     }
 
     /// The newest version at or below `at` of each key in [start, end). It may be a tombstone, but compacted ones may
@@ -120,58 +120,58 @@ impl Sources {
     ) -> Result<Chunk, Error> {
         // Scan the memtables. If both have a key, the active one wins.
         let mut next: Option<Bytes> = None;
-        let mut recent: Vec<Arc<Change>> = Vec::new();
-        for part in self.parts() {
-            let Scanned { found, horizon } = part.scan(start, end, at, limit);
-            recent = if recent.is_empty() { found } else { merged(recent, found) };
+        let mut memtables: Vec<Arc<Change>> = Vec::new();
+        for memtable in self.memtables() {
+            let Scanned { found, horizon } = memtable.scan(start, end, at, limit);
+            memtables = if memtables.is_empty() { found } else { merged(memtables, found) };
             next = earlier(next, horizon);
         }
 
-        // Merge base in. If a memtable has the key, it wins. Base is scanned only as far as the memtables were: beyond
-        // that, they may have a newer version.
+        // Merge the database file in. If a memtable has the key, it wins. The database file is scanned only as far as
+        // the memtables were: beyond that, they may have a newer version.
         let end = next.as_deref().or(end);
         let mut visited = 0;
-        let mut base_horizon = None;
-        let mut recent = recent.into_iter().peekable();
-        let mut found: Vec<FoundVersion> = Vec::with_capacity(recent.len());
-        self.base.scan(start, end, at, tombstones, &mut |key, written_at, version| {
+        let mut db_horizon = None;
+        let mut memtables = memtables.into_iter().peekable();
+        let mut found: Vec<FoundVersion> = Vec::with_capacity(memtables.len());
+        self.db.scan(start, end, at, tombstones, &mut |key, written_at, version| {
             if visited == limit {
-                base_horizon = Some(key);
+                db_horizon = Some(key);
                 return false;
             }
             visited += 1;
 
-            while let Some(change) = recent.next_if(|change| change.key < key) {
-                found.push(FoundVersion::Recent(change));
+            while let Some(change) = memtables.next_if(|change| change.key < key) {
+                found.push(FoundVersion::Memtables(change));
             }
-            if recent.peek().is_none_or(|change| change.key != key) {
-                found.push(FoundVersion::in_base(key, written_at, version));
+            if memtables.peek().is_none_or(|change| change.key != key) {
+                found.push(FoundVersion::in_db(key, written_at, version));
             }
             true
         })?;
-        found.extend(recent.map(FoundVersion::Recent));
+        found.extend(memtables.map(FoundVersion::Memtables));
 
         // The chunk ends at the first key that some source has not read.
-        let next = earlier(next, base_horizon);
+        let next = earlier(next, db_horizon);
         if let Some(next) = &next {
             found.truncate(found.partition_point(|found| found.key() < next));
         }
         Ok(Chunk { found, next })
     }
 
-    /// Sources with an empty memtable, which read only base.
-    pub(crate) fn of_base(base: Arc<BaseReader>) -> Sources {
-        Sources { active: Arc::new(Part::default()), frozen: None, base, known: None, hollow: None }
+    /// Sources with an empty memtable, which read only the database file.
+    pub(crate) fn of_db(db: Arc<DbReader>) -> Sources {
+        Sources { active: Arc::new(Memtable::default()), frozen: None, db, known: None, hollow: None }
     }
 
     /// The memtables, newest first.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = &Arc<Part>> {
+    pub(crate) fn memtables(&self) -> impl Iterator<Item = &Arc<Memtable>> {
         std::iter::once(&self.active).chain(&self.frozen)
     }
 
     /// The memory of both memtables, in bytes.
-    pub(crate) fn recent_weight(&self) -> usize {
-        self.parts().map(|part| part.read().weight).sum()
+    pub(crate) fn memtable_weight(&self) -> usize {
+        self.memtables().map(|memtable| memtable.read().weight).sum()
     }
 }
 

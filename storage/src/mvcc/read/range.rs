@@ -11,14 +11,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::db::BaseReader;
+use crate::db::DbReader;
 use crate::model::error::Error;
 use crate::model::permit::ReadPermit;
 use crate::model::reply::RangeReply;
 use crate::model::request::{Content, Filters, Key, KeyRange, RangeEnd, RangeRequest, SortOrder};
 use crate::model::types::{Revision, RevisionPair};
+use crate::mvcc::read::range_count::RangeCounts;
 use crate::mvcc::read::sort::is_in_key_order;
-use crate::mvcc::read::tally::RangeCounts;
 use crate::mvcc::read::{FoundVersion, KEY_VALUE_BYTES, Sources, fetch_values};
 
 /// The keys in one chunk of a scan: enough to amortise the seek, and few enough to bound the memory and the lock time.
@@ -61,7 +61,7 @@ impl RangeReader<'_> {
             found: Vec::new().into_iter(),
             values: request.content == Content::Full,
             at: self.at.main,
-            base: Some(self.sources.base.clone()),
+            db: Some(self.sources.db.clone()),
         };
         if request.content == Content::CountOnly {
             selected.count = self.count(&request.range)?;
@@ -209,15 +209,15 @@ pub(crate) struct Selected {
     /// The revision at which the keys were read.
     pub(crate) at: Revision,
     /// The read transaction from which the values are fetched.
-    pub(crate) base: Option<Arc<BaseReader>>,
+    pub(crate) db: Option<Arc<DbReader>>,
 }
 
 impl Selected {
     /// Builds the whole reply. Fetches the values in batches, and checks `permit` after each.
     pub(crate) fn into_reply(self, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
-        let Selected { revision, more, count, values, base, found, .. } = self;
-        let kvs = match base {
-            Some(base) if values => fetch_values(&base, found.as_slice(), permit)?,
+        let Selected { revision, more, count, values, db, found, .. } = self;
+        let kvs = match db {
+            Some(db) if values => fetch_values(&db, found.as_slice(), permit)?,
             _ => {
                 permit.go_on(found.len() * KEY_VALUE_BYTES)?;
                 found.as_slice().iter().map(FoundVersion::without_value).collect()

@@ -15,8 +15,8 @@ impl Sources {
         (compacted, max_bytes): (Revision, usize),
         mut visit: impl FnMut(&Change),
     ) -> Result<bool, Error> {
-        for part in self.parts() {
-            let changes = part.changes_below(reader.below, max_bytes);
+        for memtable in self.memtables() {
+            let changes = memtable.changes_below(reader.below, max_bytes);
             let Some(oldest) = changes.first() else { continue };
             reader.below = oldest.at;
             for change in changes.iter().rev() {
@@ -28,7 +28,7 @@ impl Sources {
             }
             return Ok(true);
         }
-        reader.step(&self.base, max_bytes, |head| self.outlives(head, compacted), visit)
+        reader.step(&self.db, max_bytes, |head| self.outlives(head, compacted), visit)
     }
 
     /// True if a change survives a compaction at `compacted`: it is no older than that revision, or it is the put that
@@ -36,12 +36,12 @@ impl Sources {
     fn outlives(&self, change: ChangeHead<'_>, compacted: Revision) -> Result<bool, Error> {
         let seen = RevisionPair::last_of(compacted);
         Ok(match change.next {
-            _ if change.at.main >= compacted || self.base.swept() >= compacted => true,
+            _ if change.at.main >= compacted || self.db.swept() >= compacted => true,
             _ if change.is_tombstone => false,
             Some(NextVersion::At(next)) => next > compacted,
             Some(NextVersion::NoneUpTo(reached)) if reached >= compacted => true,
-            Some(NextVersion::NoneUpTo(reached)) if reached >= self.base.applied().revision => {
-                self.parts().all(|part| part.get(change.key, seen).is_none())
+            Some(NextVersion::NoneUpTo(reached)) if reached >= self.db.applied().revision => {
+                self.memtables().all(|memtable| memtable.get(change.key, seen).is_none())
             }
             _ => self.get(change.key, seen)?.is_some_and(|found| found.revision_pair() == change.at),
         })
@@ -50,19 +50,19 @@ impl Sources {
     /// Upper bounds for the contents of a snapshot file. Reads `index` only if old versions are more than 3 % of the
     /// data.
     pub(crate) fn sizes(&self, compacted: Revision) -> StoredSizes {
-        let base = &self.base;
+        let db = &self.db;
         let mut sizes =
-            StoredSizes { versions: base.changes_stored(), data_bytes: base.data_bytes(), marks: base.marks_stored() };
-        if base.kept().is_some() && base.swept() < compacted && base.old_data_bytes() > sizes.data_bytes / 32 {
+            StoredSizes { versions: db.changes_stored(), data_bytes: db.data_bytes(), marks: db.marks_stored() };
+        if db.kept().is_some() && db.swept() < compacted && db.old_data_bytes() > sizes.data_bytes / 32 {
             // The sizes are upper bounds, and the snapshot's own reads report corruption.
-            let (versions, bytes) = base.hidden_by(compacted).unwrap_or_default();
+            let (versions, bytes) = db.hidden_by(compacted).unwrap_or_default();
             sizes.versions = sizes.versions.saturating_sub(versions);
             sizes.data_bytes = sizes.data_bytes.saturating_sub(bytes);
         }
-        for part in self.parts().map(|part| part.read()) {
-            sizes.versions += part.changes.len() as u64;
-            sizes.data_bytes += part.changes.iter().map(|change| change.data_bytes() as u64).sum::<u64>();
-            sizes.marks += part.marks.len() as u64;
+        for memtable in self.memtables().map(|memtable| memtable.read()) {
+            sizes.versions += memtable.changes.len() as u64;
+            sizes.data_bytes += memtable.changes.iter().map(|change| change.data_bytes() as u64).sum::<u64>();
+            sizes.marks += memtable.marks.len() as u64;
         }
         sizes
     }

@@ -18,7 +18,7 @@ impl RangeReader<'_> {
         request: &RangeRequest,
     ) -> Result<Vec<FoundVersion>, Error> {
         if request.target == SortTarget::Value {
-            let kvs = fetch_values(&self.sources.base, &found, self.permit)?;
+            let kvs = fetch_values(&self.sources.db, &found, self.permit)?;
             self.permit.go_on(found.len() * std::mem::size_of::<Change>())?;
             found = found.iter().zip(kvs).map(|(found, kv)| loaded(found, kv)).collect();
         }
@@ -63,5 +63,5 @@ fn ordered<T>(items: &mut [T], order: SortOrder, sort: impl FnOnce(&mut [T])) {
 fn loaded(found: &FoundVersion, kv: KeyValue) -> FoundVersion {
     let KeyValue { key, create_revision, version, value, lease, .. } = kv;
     let kind = ChangeKind::Put { create: Revision(create_revision), version, lease, value };
-    FoundVersion::Recent(Arc::new(Change { key, at: found.revision_pair(), kind }))
+    FoundVersion::Memtables(Arc::new(Change { key, at: found.revision_pair(), kind }))
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::range::RangeReader;
 use super::*;
-use crate::db::{BackwardReader, Base, ChangeHead, NextVersion};
+use crate::db::{BackwardReader, ChangeHead, Db, NextVersion};
 use crate::fs::sim::Prng;
 use crate::fs::{FileSystem, SimFs};
 use crate::model::change::ChangeKind;
@@ -12,18 +12,18 @@ use crate::model::permit::ToTheEnd;
 use crate::model::reply::KeyValue;
 use crate::model::request::{Content, Key, KeyRange, RangeEnd, RangeRequest};
 use crate::model::types::{Position, Revision};
-use crate::mvcc::read::tally::RangeCounts;
+use crate::mvcc::read::range_count::RangeCounts;
 use crate::tests::seeds;
 
-/// Every change so far, and the same in base, a frozen memtable and the active one.
+/// Every change so far, and the same in the database file, a frozen memtable and the active one.
 struct World {
     random: Prng,
     changes: Vec<Change>,
-    base: Base,
+    db: Db,
     sources: Sources,
 }
 
-const REVISIONS_PER_PART: u64 = 60;
+const REVISIONS_PER_MEMTABLE: u64 = 60;
 
 fn key(n: u64) -> Bytes {
     // One key is the beginning of another, and zero bytes occur.
@@ -39,12 +39,12 @@ impl World {
         let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
         let dir = PathBuf::from("/data");
         fs.create_dir(&dir).unwrap();
-        let base = Base::create(&fs, &dir.join("base"), 1 << 20).unwrap();
-        let sources = Sources::of_base(base.reader().unwrap());
-        let mut world = World { random: Prng::new(seed), changes: Vec::new(), base, sources };
+        let db = Db::create(&fs, &dir.join("base"), 1 << 20).unwrap();
+        let sources = Sources::of_db(db.reader().unwrap());
+        let mut world = World { random: Prng::new(seed), changes: Vec::new(), db, sources };
         world.fill(1);
-        world.base.flush(&world.sources.active.read(), crate::db::Garbage::Drop).unwrap();
-        world.sources.base = world.base.reader().unwrap();
+        world.db.flush(&world.sources.active.read(), crate::db::Garbage::Drop).unwrap();
+        world.sources.db = world.db.reader().unwrap();
         for position in [2, 3] {
             world.sources.frozen = (position == 3).then(|| world.sources.active.clone());
             world.sources.active = Arc::default();
@@ -55,7 +55,7 @@ impl World {
 
     /// Random changes into the active memtable; a put's version says how often its key was put since it was created.
     fn fill(&mut self, position: u64) {
-        for _ in 0..REVISIONS_PER_PART {
+        for _ in 0..REVISIONS_PER_MEMTABLE {
             let main = self.changes.last().map_or(Revision(2), |last| last.at.main.next());
             for sub in 0..=i64::try_from(self.random.below(3)).unwrap() {
                 let key = key(self.random.below(45));
@@ -227,13 +227,13 @@ fn a_walk_backwards_visits_the_changes_that_a_compaction_leaves() {
             .step_back(&mut reader, (compacted, max_bytes), |change| visited.push(change.clone()))
             .unwrap()
         {
-            // The next version of a key may move to base after a pass has looked for it.
-            if reader.below.main <= world.sources.base.applied().revision
+            // The next version of a key may move to the database file after a pass has looked for it.
+            if reader.below.main <= world.sources.db.applied().revision
                 && world.random.chance(5)
                 && let Some(frozen) = world.sources.frozen.take()
             {
-                world.base.flush(&frozen.read(), crate::db::Garbage::Drop).unwrap();
-                world.sources.base = world.base.reader().unwrap();
+                world.db.flush(&frozen.read(), crate::db::Garbage::Drop).unwrap();
+                world.sources.db = world.db.reader().unwrap();
             }
         }
         assert_eq!(visited, expected, "seed {seed}");
@@ -243,18 +243,18 @@ fn a_walk_backwards_visits_the_changes_that_a_compaction_leaves() {
 #[test]
 fn a_walk_backwards_needs_no_lookup_although_one_pass_cannot_keep_all_versions() {
     let world = World::new(1);
-    let (base, heads) = (&world.sources.base, std::cell::RefCell::new(Vec::new()));
+    let (db, heads) = (&world.sources.db, std::cell::RefCell::new(Vec::new()));
     let (mut reader, mut stalls) = (BackwardReader::new(RevisionPair::MAX), vec![]);
     let wanted = |head: ChangeHead<'_>| {
         heads.borrow_mut().push((head.at, head.next));
         Ok(false)
     };
-    while reader.step(base, usize::MAX, wanted, |_| panic!("nothing is wanted")).unwrap() {
+    while reader.step(db, usize::MAX, wanted, |_| panic!("nothing is wanted")).unwrap() {
         stalls.push(reader.below);
     }
     stalls.dedup();
     assert!(stalls.len() > 2, "the places of the passes, and the end: {stalls:?}");
-    let reached = base.applied().revision;
+    let reached = db.applied().revision;
     let stored = || world.changes.iter().filter(|change| change.at.main <= reached);
     let next_of = |change: &Change| match stored().find(|later| later.key == change.key && later.at > change.at) {
         Some(later) => NextVersion::At(later.at.main),

@@ -5,7 +5,7 @@
 //!
 //! Two marks of one revision, a millisecond apart, begin an *undated stretch*. It ends with the next mark, and includes
 //! the revision of that one. The first mark of a memtable replaces all marks from its time on, in older memtables and
-//! in base.
+//! in the database file.
 
 use std::ops::RangeInclusive;
 
@@ -26,12 +26,12 @@ impl Sources {
     /// At most `max` marks later than the time `behind`, oldest first.
     pub(crate) fn marks(&self, behind: Option<u64>, max: usize) -> Result<Vec<Mark>, Error> {
         let from = behind.map_or(0, |time_ms| time_ms.saturating_add(1));
-        let mut marks = self.base.marks(behind, max)?;
-        for part in self.frozen.iter().chain([&self.active]) {
-            let part = part.read();
-            let Some(first_ms) = part.marks.keys().next() else { continue };
+        let mut marks = self.db.marks(behind, max)?;
+        for memtable in self.frozen.iter().chain([&self.active]) {
+            let memtable = memtable.read();
+            let Some(first_ms) = memtable.marks.keys().next() else { continue };
             marks.retain(|(time_ms, _)| time_ms < first_ms);
-            marks.extend(part.marks.range(from..).take(max).map(|(time_ms, revision)| (*time_ms, *revision)));
+            marks.extend(memtable.marks.range(from..).take(max).map(|(time_ms, revision)| (*time_ms, *revision)));
         }
         marks.truncate(max);
         Ok(marks)
@@ -81,10 +81,10 @@ impl Sources {
 
     /// The newest mark at or before a time in milliseconds.
     pub(crate) fn mark_at(&self, time_ms: u64) -> Result<Option<(u64, Revision)>, Error> {
-        let recent = self.parts().find_map(|part| {
-            part.read().marks.range(..=time_ms).next_back().map(|(time_ms, revision)| (*time_ms, *revision))
+        let memtables = self.memtables().find_map(|memtable| {
+            memtable.read().marks.range(..=time_ms).next_back().map(|(time_ms, revision)| (*time_ms, *revision))
         });
-        recent.map_or_else(|| self.base.mark_at(time_ms), |mark| Ok(Some(mark)))
+        memtables.map_or_else(|| self.db.mark_at(time_ms), |mark| Ok(Some(mark)))
     }
 
     /// The newest revision that was certainly reached at a time; `None` if the marks do not tell.

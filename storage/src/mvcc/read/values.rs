@@ -1,6 +1,6 @@
-//! Fetches the values of found versions. A scan reads only `index`; the large values follow here, from `history`.
+//! Fetches the values of found versions. A scan reads only `index`; the large values follow here, from `changes`.
 
-use crate::db::BaseReader;
+use crate::db::DbReader;
 use crate::model::error::Error;
 use crate::model::permit::ReadPermit;
 use crate::model::reply::KeyValue;
@@ -19,8 +19,8 @@ impl Sources {
     /// The key with its value, which is fetched if necessary.
     pub(crate) fn key_value(&self, found: &FoundVersion) -> Result<KeyValue, Error> {
         let mut kv = found.without_value();
-        kv.value = match found.value_in_history() {
-            Some(at) => self.base.value(at)?,
+        kv.value = match found.value_in_changes() {
+            Some(at) => self.db.value(at)?,
             None => found.value_in_memory().cloned().unwrap_or_default(),
         };
         Ok(kv)
@@ -29,7 +29,7 @@ impl Sources {
 
 /// The keys of `found` with their values, in the same order. Fetches in batches, and checks `permit` after each.
 pub(crate) fn fetch_values(
-    base: &BaseReader,
+    db: &DbReader,
     found: &[FoundVersion],
     permit: &dyn ReadPermit,
 ) -> Result<Vec<KeyValue>, Error> {
@@ -41,26 +41,26 @@ pub(crate) fn fetch_values(
         let mut bytes = 0;
         let fits = |found: &&FoundVersion| {
             let fits = bytes < small!(FETCH_BYTES, 1);
-            if fits && found.value_in_history().is_some() {
+            if fits && found.value_in_changes().is_some() {
                 bytes += found.numbers().value_len;
             }
             fits
         };
         let (step, after) = rest.split_at(rest.iter().take(FETCH_KEYS).take_while(fits).count());
 
-        kvs.extend(fetched(base, step)?);
+        kvs.extend(fetched(db, step)?);
         permit.go_on(bytes)?;
         rest = after;
     }
     Ok(kvs)
 }
 
-/// Fetches values from `history` in revision order, and returns them in the order of `found`.
-fn fetched(base: &BaseReader, found: &[FoundVersion]) -> Result<Vec<KeyValue>, Error> {
-    let in_history: Vec<RevisionPair> = found.iter().filter_map(FoundVersion::value_in_history).collect();
-    let mut fetched = base.values(&in_history)?.into_iter();
+/// Fetches values from `changes` in revision order, and returns them in the order of `found`.
+fn fetched(db: &DbReader, found: &[FoundVersion]) -> Result<Vec<KeyValue>, Error> {
+    let in_history: Vec<RevisionPair> = found.iter().filter_map(FoundVersion::value_in_changes).collect();
+    let mut fetched = db.values(&in_history)?.into_iter();
     let filled = found.iter().map(|found| {
-        let value = match found.value_in_history() {
+        let value = match found.value_in_changes() {
             Some(_) => fetched.next(),
             None => found.value_in_memory().cloned(),
         };

@@ -6,9 +6,9 @@ use super::SnapshotStream;
 use super::contents::imported;
 use super::etcd::SavedState;
 use super::origin::SnapshotOrigin;
-use crate::db::BaseReader;
+use crate::db::DbReader;
 use crate::dir::Directory;
-use crate::keyspace::lifecycle::open::{check_log, on_a_large_stack};
+use crate::keyspace::lifecycle::open::{check_wal, on_a_large_stack};
 use crate::keyspace::lifecycle::replay;
 use crate::memtable::rows::Lease;
 use crate::model::error::Error;
@@ -18,7 +18,7 @@ use crate::mvcc::apply::State;
 use crate::mvcc::apply::recovery::RecoveredState;
 use crate::mvcc::read::Sources;
 use crate::offline::verify::{held_by, look_at_frames, open_read_only};
-use crate::wal::{LocalLog, Log};
+use crate::wal::{LocalWal, Wal};
 
 /// The page cache for a closed directory, in bytes.
 const CACHE_BYTES: usize = 32 << 20;
@@ -36,14 +36,14 @@ struct ClosedKeyspace {
 
 impl ClosedKeyspace {
     fn read(directory: Directory, environment: &Environment) -> Result<ClosedKeyspace, Error> {
-        let sources = Sources::of_base(BaseReader::of_file(&environment.fs, &directory.base(), CACHE_BYTES)?.into());
-        let state = State::new(sources.base.tables_at_start()?);
+        let sources = Sources::of_db(DbReader::of_file(&environment.fs, &directory.db(), CACHE_BYTES)?.into());
+        let state = State::new(sources.db.tables_at_start()?);
         Ok(ClosedKeyspace { directory, environment: environment.clone(), sources, state, is_end_overlooked: false })
     }
 
-    fn apply(&mut self, log: &mut dyn Log) -> Result<(), Error> {
-        check_log(log, self.state.applied.position, self.state.applied.digest)?;
-        on_a_large_stack(|| replay::in_memory(&mut self.state, &self.sources, log))?
+    fn apply(&mut self, wal: &mut dyn Wal) -> Result<(), Error> {
+        check_wal(wal, self.state.applied.position, self.state.applied.digest)?;
+        on_a_large_stack(|| replay::in_memory(&mut self.state, &self.sources, wal))?
     }
 
     fn snapshot(self) -> SnapshotStream {
@@ -78,8 +78,8 @@ impl ClosedKeyspace {
 
 impl SnapshotStream {
     /// Begins a snapshot of a single node's data directory that no process has open, and changes nothing there. Changes
-    /// that only the log has are kept in memory. Errors: `Io`, also if another process has locked it or if it is a
-    /// member's (see [`StoppedMember`]); `Corrupt`, `LogMismatch`.
+    /// that only the WAL has are kept in memory. Errors: `Io`, also if another process has locked it or if it is a
+    /// member's (see [`StoppedMember`]); `Corrupt`, `WalMismatch`.
     pub fn of_directory(dir: &Path, environment: &Environment) -> Result<SnapshotStream, Error> {
         let directory = Directory::open_read_only(&environment.fs, dir)?;
         if directory.identity.replicated {
@@ -87,16 +87,16 @@ impl SnapshotStream {
             return Err(Error::Io { doing: format!("reading {}", dir.display()), reason });
         }
         let mut closed = ClosedKeyspace::read(directory, environment)?;
-        let mut log = open_read_only(&environment.fs, &closed.directory, Some(held_by(closed.state.applied)))?;
-        closed.apply(&mut log)?;
+        let mut wal = open_read_only(&environment.fs, &closed.directory, Some(held_by(closed.state.applied)))?;
+        closed.apply(&mut wal)?;
         Ok(closed.snapshot())
     }
 }
 
 /// The directory of a member that no process has open, locked for a snapshot.
 ///
-/// This crate cannot read the records of a shared log. The caller turns [`StoppedMember::records`] into a log of frames,
-/// and passes that to [`StoppedMember::apply`]. Every method may fail with `Io`, `Corrupt` or `LogMismatch`.
+/// This crate cannot read the records of a shared log. The caller turns [`StoppedMember::records`] into a log of
+/// frames, and passes that to [`StoppedMember::apply`]. Every method may fail with `Io`, `Corrupt` or `WalMismatch`.
 #[derive(Debug)]
 pub struct StoppedMember(ClosedKeyspace);
 
@@ -123,20 +123,20 @@ impl StoppedMember {
     /// Lets [`StoppedMember::records`] read a WAL whose record of its end is lost. Returns that loss, if there is one.
     #[doc(hidden)]
     pub fn overlook_lost_end(&mut self) -> Option<Error> {
-        let loss = self.0.directory.log_end().err().filter(|error| matches!(error, Error::Corrupt { .. }));
+        let loss = self.0.directory.wal_end().err().filter(|error| matches!(error, Error::Corrupt { .. }));
         self.0.is_end_overlooked = loss.is_some();
         loss
     }
 
     /// The log in `raft/`, for reading only. A torn last frame is left out, and stays on the disk.
-    pub fn records(&self) -> Result<LocalLog, Error> {
+    pub fn records(&self) -> Result<LocalWal, Error> {
         let read = if self.0.is_end_overlooked { look_at_frames } else { open_read_only };
         read(&self.0.environment.fs, &self.0.directory, None)
     }
 
     /// Applies the frames after [`StoppedMember::position`] in memory, and returns the revision that they reach.
-    pub fn apply(&mut self, log: &mut dyn Log) -> Result<Revision, Error> {
-        self.0.apply(log).map(|()| self.0.state.applied.revision)
+    pub fn apply(&mut self, wal: &mut dyn Wal) -> Result<Revision, Error> {
+        self.0.apply(wal).map(|()| self.0.state.applied.revision)
     }
 
     /// Begins a snapshot of all that was applied.

@@ -51,7 +51,7 @@ impl SnapshotOrigin {
                 let now = keyspace.inner.shared.clock.monotonic();
                 let head = keyspace.inner.shared.published();
                 if !pin.as_ref().is_some_and(|pin| head.renew(pin, now)) {
-                    return Err(Error::Compacted { asked: state.revision.0, floor: head.compacted.0 });
+                    return Err(Error::Compacted { asked: state.revision.0, compacted: head.compacted.0 });
                 }
                 Ok((head.sources.clone(), head.compacted.min(state.revision)))
             }

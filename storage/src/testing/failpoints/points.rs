@@ -23,14 +23,14 @@ macro_rules! points {
 }
 
 points! {
-    /// The first start: log and base exist, the identity does not say so yet.
+    /// The first start: log and the database file exist, the identity does not say so yet.
     Creating true,
-    /// The log is about to be read.
-    OpenLog true,
-    /// A log was read and checked; a torn end is about to be cut.
+    /// The WAL is about to be read.
+    OpenWal true,
+    /// A WAL was read and checked; a torn end is about to be cut.
     CutTail true,
-    /// Base is about to be opened.
-    OpenBase true,
+    /// The database file is about to be opened.
+    OpenDb true,
     /// Frames were read for replay.
     Replay true,
     /// A frame is about to be replayed.
@@ -43,7 +43,7 @@ points! {
     Take false,
     /// Leases that have run out are about to be looked for.
     Due false,
-    /// A frame is encoded; nothing of it is in the log.
+    /// A frame is encoded; nothing of it is in the WAL.
     Append true,
     /// A segment is about to be made.
     Segment true,
@@ -67,27 +67,27 @@ points! {
     PublishHalf false,
     /// A frame is visible; nobody was answered.
     Answer false,
-    /// A part is about to be frozen.
+    /// A memtable is about to be frozen.
     Freeze false,
-    /// The log is about to be trimmed.
+    /// The WAL is about to be trimmed.
     Trim true,
     /// A segment is removed, the directory not synced.
     TrimSync true,
     /// The space for a flush is about to be measured.
     Reserve true,
-    /// A part is about to be written.
+    /// A memtable is about to be written.
     Flush true,
-    /// The versions of a part are in `index`, not in `history`.
+    /// The versions of a memtable are in `index`, not in `changes`.
     FlushHistory true,
-    /// The versions of a part are written, its small tables are not.
+    /// The versions of a memtable are written, its small tables are not.
     FlushSmall true,
-    /// Everything of a part is written but the position.
+    /// Everything of a memtable is written but the position.
     FlushMeta true,
     /// A transaction is about to be committed.
     Commit true,
     /// A transaction is committed, but not published yet.
     Committed true,
-    /// A part is in base; readers have the old one.
+    /// A memtable is in the database file; readers have the old one.
     FlushPublish true,
     /// A step of the sweep is about to begin.
     Sweep true,
@@ -101,11 +101,11 @@ points! {
     DefragChanges true,
     /// A defragmentation is about to copy the small tables.
     DefragFinish true,
-    /// A copy is complete and about to get base's name.
+    /// A copy is complete and about to get the database file's name.
     Rename true,
-    /// A copy has base's name, the directory is not synced.
+    /// A copy has the database file's name, the directory is not synced.
     Renamed true,
-    /// A copy has base's name for good; readers have the old one.
+    /// A copy has the database file's name for good; readers have the old one.
     Replace true,
     /// A range is about to be read.
     Read true,
@@ -125,6 +125,6 @@ points! {
     Import true,
     /// A new data directory is complete but for its identity.
     ImportFinish true,
-    /// The committer has no more commands and is about to bring the rest to base.
+    /// The committer has no more commands and is about to bring the rest to the database file.
     Finish true,
 }

@@ -55,7 +55,7 @@ fn the_same_input_gives_the_same_database_file() {
         let machine = Machine::new(2);
         import(&machine, &made, -1).unwrap();
         let file = machine.disk.contents(dir().join("base.redb")).unwrap();
-        assert!(machine.open().unwrap().inner.shared.view().sources.base.compression().bytes.saved() > 0);
+        assert!(machine.open().unwrap().inner.shared.view().sources.db.compression().bytes.saved() > 0);
         file
     });
     assert!(one == other);
@@ -88,7 +88,7 @@ fn every_revision_reads_as_it_did_and_the_next_change_gets_the_next_one() {
                 revisions += 1;
             }
             if compacted > 1 {
-                let refused = Error::Compacted { asked: compacted - 1, floor: compacted };
+                let refused = Error::Compacted { asked: compacted - 1, compacted };
                 assert_eq!(all_at(&keyspace, compacted - 1), Err(refused));
             }
             let from = 2.max(compacted + 1);
@@ -251,16 +251,16 @@ fn nothing_that_is_there_is_touched() {
 }
 
 #[test]
-fn base_and_log_of_an_import_go_together() {
+fn db_and_log_of_an_import_go_together() {
     let (_, made) = make(3, 40);
     let (one, other) = (Machine::new(1), Machine::new(2));
     import(&one, &made, -1).unwrap();
-    // The base of a new keyspace in its place: the log tells that it begins behind an import.
+    // The database file of a new keyspace in its place: the WAL tells that it begins behind an import.
     drop(other.open().unwrap());
-    let base = dir().join("base.redb");
-    let bytes = other.disk.contents(&base).unwrap();
-    one.disk.damage(&base, 0, &bytes).unwrap();
-    assert!(matches!(one.open(), Err(Error::LogMismatch { .. })), "{:?}", one.open());
+    let db = dir().join("base.redb");
+    let bytes = other.disk.contents(&db).unwrap();
+    one.disk.damage(&db, 0, &bytes).unwrap();
+    assert!(matches!(one.open(), Err(Error::WalMismatch { .. })), "{:?}", one.open());
 }
 
 #[test]

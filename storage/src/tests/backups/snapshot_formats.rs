@@ -104,7 +104,7 @@ fn first_format() -> Vec<u8> {
         change(3, 1, b"b", b"two", &[3, 1, 0]),
         change(4, 0, b"b", b"", &[0; 3]),
     ];
-    let sum = |parts: &[Vec<u8>]| parts.iter().map(|bytes| i64::from(crc32fast::hash(bytes))).sum::<i64>();
+    let sum = |memtables: &[Vec<u8>]| memtables.iter().map(|bytes| i64::from(crc32fast::hash(bytes))).sum::<i64>();
     let end = [-1, 1, 3, 1, 9, sum(std::slice::from_ref(&lease)), sum(&changes)];
     let mut bytes = [b"STERNSNP".to_vec(), 1_u32.to_le_bytes().to_vec()].concat();
     bytes.extend(block(1, 0, &numbers(&[0x55, 4, EPOCH_MS as i64])));

@@ -149,14 +149,14 @@ fn a_bump_hides_every_revision_from_before_and_keeps_what_keys_say() {
     assert_eq!(all_at(&keyspace, 0).unwrap(), now);
     assert_eq!(all_at(&keyspace, raised.0).unwrap(), now);
     for asked in [1, revision.0, revision.0 + 1, raised.0 - 1] {
-        assert_eq!(all_at(&keyspace, asked), Err(Error::Compacted { asked, floor: raised.0 }));
+        assert_eq!(all_at(&keyspace, asked), Err(Error::Compacted { asked, compacted: raised.0 }));
         let stream = keyspace.watch_stream();
         stream.create(WatchSpec { start: StartAt::Revision(asked), ..WatchSpec::new(KeyRange::all()) });
         let mut refused = false;
         while !refused {
             for message in stream.recv().unwrap() {
                 assert!(!matches!(message, WatchMessage::Events { .. }));
-                refused |= matches!(message, WatchMessage::Compacted { floor: lowest, .. } if lowest == raised);
+                refused |= matches!(message, WatchMessage::Compacted { compacted: lowest, .. } if lowest == raised);
             }
         }
     }
@@ -265,7 +265,7 @@ fn compaction_ends_a_stalled_snapshot_and_waits_for_one_that_moves() {
     let copy = restored(&machine_with(&taken.concat(), 2), 0).unwrap();
     assert_eq!(all_at(&copy, 41).unwrap(), expected);
     keyspace.wait_swept(Revision(61)).unwrap();
-    assert_eq!(chunks(stalled, || ()), Err(Error::Compacted { asked: 21, floor: 61 }));
+    assert_eq!(chunks(stalled, || ()), Err(Error::Compacted { asked: 21, compacted: 61 }));
 }
 
 #[test]

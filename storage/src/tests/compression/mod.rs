@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kit::Rng;
 
 use super::*;
-use crate::db::BaseReader;
+use crate::db::DbReader;
 
 mod damage;
 mod sizes;
@@ -55,8 +55,8 @@ impl Store {
         self.keyspace.wait_swept(compacted).unwrap();
     }
 
-    fn base(&self) -> Arc<BaseReader> {
-        self.keyspace.inner.shared.view().sources.base
+    fn db(&self) -> Arc<DbReader> {
+        self.keyspace.inner.shared.view().sources.db
     }
 
     /// The revisions whose value cannot be read. Every other value must be the one that was written.

@@ -8,7 +8,7 @@ fn a_value_takes_its_own_bytes_and_an_old_version_its_delta() {
     let mut store = Store::new(small());
     store.write(10, 1..=70);
     store.check(&store.keyspace);
-    let bytes = store.base().compression().bytes;
+    let bytes = store.db().compression().bytes;
     // Versions 32, 64 and 70 stay whole.
     assert_eq!(bytes.compressed.decoded, 10 * 3 * object("", 1).len() as u64);
     assert!(bytes.compressed.steps < 10 * 3 * (OWN_BYTES as u64 + 100), "{bytes:?}");
@@ -25,7 +25,7 @@ fn the_quota_counts_stored_bytes_and_a_restore_fits_it_again() {
     let options = Options { quota_bytes: Some(2 << 20), ..small() };
     let mut store = Store::new(options.clone());
     store.write(800, 1..=1);
-    assert!(store.base().data_bytes() > 4 << 20);
+    assert!(store.db().data_bytes() > 4 << 20);
     let mut stream = store.keyspace.snapshot();
     let bytes = std::iter::from_fn(|| stream.next_piece().unwrap()).collect::<Vec<_>>().concat();
     let environment = store.machine.environment();
@@ -40,7 +40,8 @@ fn the_quota_counts_stored_bytes_and_a_restore_fits_it_again() {
 
 #[test]
 fn changes_in_memory_cost_neither_a_put_nor_history() {
-    let options = Options { quota_bytes: Some(4 << 20), recent_bytes: 64 << 20, recent_changes: 100_000, ..small() };
+    let options =
+        Options { quota_bytes: Some(4 << 20), memtable_bytes: 64 << 20, memtable_changes: 100_000, ..small() };
     for keeps_history in [true, false] {
         let mut store = Store::new(Options { sticky_no_space: true, ..options.clone() });
         if !keeps_history {
@@ -59,7 +60,7 @@ fn changes_in_memory_cost_neither_a_put_nor_history() {
 
 #[test]
 fn only_values_that_do_not_compress_stay_in_the_log() {
-    let store = Store::new(Options { recent_bytes: 8 << 20, ..small() });
+    let store = Store::new(Options { memtable_bytes: 8 << 20, ..small() });
     let mut rng = Rng::new(1);
     for (is_random, in_the_log) in [(false, 0), (true, 20 * 6000)] {
         for name in (0..20).map(|nth| format!("{is_random} {nth}")) {
@@ -67,7 +68,7 @@ fn only_values_that_do_not_compress_stay_in_the_log() {
             store.keyspace.put(put(&name, value)).wait().unwrap();
         }
         store.keyspace.flush().unwrap();
-        let found = store.base().used_files().value_bytes();
+        let found = store.db().used_files().value_bytes();
         assert!((in_the_log / 2..=in_the_log).contains(&found), "{found}");
     }
 }
@@ -84,13 +85,13 @@ fn a_defragmentation_brings_old_values_in_line_with_the_setting_and_the_format_f
     store.keyspace.defragment().wait().unwrap();
     assert_eq!((format_of(&store.machine), store.keyspace.bytes_saved_by_compression()), (5, 0));
     store.check(&store.keyspace);
-    assert!(store.keyspace.status().used_bytes > store.base().data_bytes());
+    assert!(store.keyspace.status().used_bytes > store.db().data_bytes());
 
     store.keyspace.compress_values(true).unwrap();
     store.keyspace.defragment().wait().unwrap();
-    assert_eq!(store.base().compression().bytes.compressed.decoded, 5 * 42 * object("", 1).len() as u64);
+    assert_eq!(store.db().compression().bytes.compressed.decoded, 5 * 42 * object("", 1).len() as u64);
     store.write(5, 43..=43);
-    assert_eq!(store.base().compression().bytes.deltas.decoded, 5 * 41 * object("", 1).len() as u64);
+    assert_eq!(store.db().compression().bytes.deltas.decoded, 5 * 41 * object("", 1).len() as u64);
     store.check(&store.keyspace);
 }
 
@@ -121,7 +122,7 @@ fn a_member_gets_the_rows_as_they_are_and_an_earlier_release_gets_them_decoded()
     for (chunks, file, format, saved) in [(as_stored, "/as-stored", 7, saved), (plain, "/plain", 5, 0)] {
         transfer::receive(&fs, file.as_ref(), 1 << 20, chunks).unwrap();
         assert_eq!(db::stored_format(&fs, file.as_ref()), Ok(format));
-        let received = BaseReader::of_file(&fs, file.as_ref(), 1 << 20).unwrap();
+        let received = DbReader::of_file(&fs, file.as_ref(), 1 << 20).unwrap();
         received.verify().unwrap();
         assert_eq!(received.compression().bytes.saved(), saved);
         for (revision, (_, value)) in &store.written {

@@ -9,7 +9,7 @@ const KEYS: usize = 600;
 const HIT: &str = "key 0300";
 const LEASE: LeaseId = LeaseId(5);
 
-fn base_file() -> PathBuf {
+fn db_file() -> PathBuf {
     dir().join("base.redb")
 }
 
@@ -33,10 +33,10 @@ fn filled() -> Machine {
 
 /// Flips a bit in the last of these bytes, wherever the file has them.
 fn flip(machine: &Machine, bytes: &[u8]) {
-    let file = machine.disk.contents(base_file()).unwrap();
+    let file = machine.disk.contents(db_file()).unwrap();
     let offsets: Vec<usize> = (0..file.len()).filter(|at| file[*at..].starts_with(bytes)).collect();
     assert!(!offsets.is_empty());
-    offsets.iter().for_each(|at| machine.disk.flip_bit(base_file(), 8 * (at + bytes.len()) as u64 - 2).unwrap());
+    offsets.iter().for_each(|at| machine.disk.flip_bit(db_file(), 8 * (at + bytes.len()) as u64 - 2).unwrap());
 }
 
 fn is_corrupt<T>(outcome: Result<T, Error>) -> bool {
@@ -151,15 +151,15 @@ fn a_compaction_drops_an_old_version_whichever_of_its_bytes_is_altered() {
         }
         Ok(())
     };
-    keyspace.inner.shared.view().sources.base.each_row(crate::db::TableId::History, &mut note_last).unwrap();
+    keyspace.inner.shared.view().sources.db.each_row(crate::db::TableId::Changes, &mut note_last).unwrap();
     assert!(!row.is_empty());
     keyspace.close().unwrap();
 
     for byte in 0..row.len() {
         let machine = sound.after_power_cut(fs::sim::CrashStyle::KeepAll);
-        let file = machine.disk.contents(base_file()).unwrap();
+        let file = machine.disk.contents(db_file()).unwrap();
         for at in (0..file.len()).filter(|at| file[*at..].starts_with(&row)) {
-            machine.disk.flip_bit(base_file(), 8 * (at + byte) as u64).unwrap();
+            machine.disk.flip_bit(db_file(), 8 * (at + byte) as u64).unwrap();
         }
 
         let keyspace = machine.open().unwrap();
@@ -210,7 +210,7 @@ fn a_header_that_calls_the_last_commit_unsynced_changes_nothing() {
     keyspace.close().unwrap();
     drop(keyspace);
 
-    machine.disk.flip_bit(base_file(), 8 * 9 + 3).unwrap();
+    machine.disk.flip_bit(db_file(), 8 * 9 + 3).unwrap();
     let report = salvaging::salvaged(&machine).unwrap();
     assert_eq!((report.keys, report.frames, report.lost), (KEYS as u64 + 1, 0, Vec::new()));
     assert!(machine.open().unwrap().get("last").unwrap().is_some());
@@ -243,7 +243,7 @@ fn a_damaged_key_makes_the_store_read_only_until_the_file_is_restored() {
 #[test]
 fn reads_go_on_after_a_flush_has_met_a_damaged_page() {
     let machine = filled();
-    // The last rows of `history`, behind which a flush appends.
+    // The last rows of `changes`, behind which a flush appends.
     let last = (KEYS as i64 + 1).to_be_bytes();
     flip(&machine, &[&last[..], &[0; 8]].concat());
 
@@ -271,24 +271,24 @@ fn a_scrub_that_finds_nothing_ends_the_verdict() {
 #[test]
 fn no_flush_counts_once_the_file_has_left_its_place() {
     fn replace(disk: &SimFs, bytes: &[u8]) {
-        disk.remove(&base_file()).unwrap();
-        disk.open(&base_file(), OpenMode::CreateNew).unwrap().write_at(0, bytes).unwrap();
+        disk.remove(&db_file()).unwrap();
+        disk.open(&db_file(), OpenMode::CreateNew).unwrap().write_at(0, bytes).unwrap();
     }
     let accidents: [fn(&SimFs, &[u8]); 4] = [
-        |disk, _| disk.remove(&base_file()).unwrap(),
-        |disk, _| disk.open(&base_file(), OpenMode::ReadWrite).unwrap().set_len(8192).unwrap(),
-        |disk, _| replace(disk, &disk.contents(base_file()).unwrap()),
-        |disk, older| disk.damage(base_file(), 0, older).unwrap(),
+        |disk, _| disk.remove(&db_file()).unwrap(),
+        |disk, _| disk.open(&db_file(), OpenMode::ReadWrite).unwrap().set_len(8192).unwrap(),
+        |disk, _| replace(disk, &disk.contents(db_file()).unwrap()),
+        |disk, older| disk.damage(db_file(), 0, older).unwrap(),
     ];
 
     for accident in accidents {
         let machine = filled();
-        let older = machine.disk.contents(base_file()).unwrap();
+        let older = machine.disk.contents(db_file()).unwrap();
         let keyspace = machine.open().unwrap();
         keyspace.put(put("new", "1")).wait().unwrap();
         keyspace.flush().unwrap();
         keyspace.put(put("new", "2")).wait().unwrap();
-        let flushed = || keyspace.inner.shared.published().sources.base.applied();
+        let flushed = || keyspace.inner.shared.published().sources.db.applied();
         let before = flushed();
 
         accident(&machine.disk, &older);

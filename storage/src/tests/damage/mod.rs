@@ -3,9 +3,9 @@
 use super::*;
 
 mod corruption;
-mod log_damage;
 mod read_only_volume;
 pub(super) mod salvaging;
 mod salvaging_values;
 pub(super) mod scrubbing;
 mod verifying;
+mod wal_damage;

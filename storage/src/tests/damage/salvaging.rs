@@ -24,7 +24,7 @@ struct Original {
     changes: Vec<Arc<Change>>,
     revision: Revision,
     compacted: Revision,
-    /// Revision that base has reached.
+    /// Revision that database file has reached.
     flushed: Revision,
     leases: BTreeSet<LeaseId>,
 }
@@ -82,8 +82,8 @@ impl Original {
         }
         keyspace.set_alarm(alarm, true).wait().unwrap();
         let changes = history(&keyspace, 201);
-        let base = keyspace.stored_changes(Revision(1), Revision(200), usize::MAX).unwrap();
-        let changes = base.into_iter().chain(changes).collect();
+        let db = keyspace.stored_changes(Revision(1), Revision(200), usize::MAX).unwrap();
+        let changes = db.into_iter().chain(changes).collect();
         let (revision, leases) = (keyspace.revision(), keyspace.leases().into_iter().collect());
         machine.disk.freeze();
         drop(keyspace);
@@ -119,11 +119,11 @@ impl Original {
     }
 }
 
-/// Parts so large that the log has something that base lacks.
+/// Memtables so large that the WAL has something that database file lacks.
 pub(super) fn roomy() -> Options {
     Options {
-        recent_bytes: 32 << 20,
-        recent_changes: 100_000,
+        memtable_bytes: 32 << 20,
+        memtable_changes: 100_000,
         segment_bytes: 256 << 10,
         cache_bytes: 64 << 10,
         ..small()
@@ -159,7 +159,7 @@ fn check(original: &Original, machine: &Machine, report: &SalvageReport) {
     for lost in report.lost.iter().filter(|lost| lost.what.starts_with("frames from position")) {
         assert!(lost.revisions.is_some_and(|(first, _)| first > report.revision), "{report:?}");
     }
-    // Without its last frame a log looks like one whose last write a crash cut short.
+    // Without its last frame a WAL looks like one whose last write a crash cut short.
     let cut_short = original.last_frame(machine).iter().all(|byte| *byte == 0);
     if report.revision < original.revision && !cut_short {
         assert!(report.lost.iter().any(|lost| lost.table == "log" || lost.table == "meta"), "{report:?}");
@@ -230,7 +230,7 @@ fn a_value_that_is_damaged_costs_its_key_and_nothing_else() {
     let report = salvaged(&machine).unwrap();
     let of_key: Vec<_> = report.lost.iter().filter(|lost| lost.keys == Some((key.clone(), key.clone()))).collect();
     assert!(of_key.iter().any(|lost| lost.revisions == Some((at.main, at.main)) && lost.what.contains("its value")));
-    // The log is applied all the same.
+    // The WAL is applied all the same.
     assert_eq!((report.revision, report.compacted), (original.revision, original.revision));
     assert!(report.frames >= 80 && report.lost.iter().all(|lost| lost.table != "log"), "{report:?}");
     let keyspace = opened(&machine);
@@ -267,7 +267,7 @@ fn a_misplaced_page_costs_only_the_rows_that_it_covers_and_no_panic_shows() {
 }
 
 #[test]
-fn without_base_the_log_is_enough_if_it_has_everything() {
+fn without_db_the_log_is_enough_if_it_has_everything() {
     let machine = Machine::new(9);
     let keyspace = Keyspace::open(&dir(), roomy(), machine.environment()).unwrap();
     for n in 0..50 {
@@ -285,7 +285,7 @@ fn without_base_the_log_is_enough_if_it_has_everything() {
 }
 
 #[test]
-fn without_base_and_the_beginning_of_the_log_it_says_so_and_makes_nothing() {
+fn without_db_and_the_beginning_of_the_log_it_says_so_and_makes_nothing() {
     let machine = Machine::new(9);
     let keyspace = Keyspace::open(&dir(), small(), machine.environment()).unwrap();
     for n in 0..400 {
@@ -341,7 +341,7 @@ mod slow {
                     check(original, &machine, &report);
                 }
                 Err(error) => {
-                    assert!(matches!(error, Error::Corrupt { .. } | Error::LogMismatch { .. }), "run {run}: {error}");
+                    assert!(matches!(error, Error::Corrupt { .. } | Error::WalMismatch { .. }), "run {run}: {error}");
                     refused += 1;
                     assert!(machine.disk.contents(out().join("base.redb")).is_none());
                 }

@@ -1,4 +1,4 @@
-//! One byte of base is flipped: a salvage loses what is damaged, and of the log what depends on it.
+//! One byte of the database file is flipped: a salvage loses what is damaged, and of the WAL what depends on it.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::tests::gate::Gate;
 const HIT: &str = "the key that is hit";
 const LEASE: LeaseId = LeaseId(7);
 
-/// What the log does, once base has everything else.
+/// What the WAL does, once the database file has everything else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Then {
     Put,
@@ -54,8 +54,8 @@ struct Before {
     machine: Machine,
     hit: KeyValue,
     answered: BTreeMap<Bytes, KeyValue>,
-    /// The same before the log did anything to the key that is hit.
-    in_base: BTreeMap<Bytes, KeyValue>,
+    /// The same before the WAL did anything to the key that is hit.
+    in_db: BTreeMap<Bytes, KeyValue>,
     revision: Revision,
     flushed: Revision,
 }
@@ -69,7 +69,8 @@ fn txn(compares: Vec<Compare>, success: Vec<Op>) -> Txn {
 }
 
 impl Before {
-    /// `old`: the key was written before the compacted revision, so that nothing but its row of `index` has its numbers.
+    /// `old`: the key was written before the compacted revision, so that nothing but its row of `index` has its
+    /// numbers.
     fn new(bytes: usize, then: Then, old: bool) -> Before {
         let machine = Machine::new(bytes as u64);
         let keyspace = Keyspace::open(&dir(), roomy(), machine.environment()).unwrap();
@@ -93,7 +94,7 @@ impl Before {
             keyspace.wait_swept(Revision(keyspace.revision().0 - 5)).unwrap();
         }
         keyspace.flush().unwrap();
-        let (flushed, in_base, hit) = (keyspace.revision(), everything(&keyspace), get(&keyspace, HIT).unwrap());
+        let (flushed, in_db, hit) = (keyspace.revision(), everything(&keyspace), get(&keyspace, HIT).unwrap());
         keyspace.put(put("in the log", "1")).wait().unwrap();
         keyspace.delete_range(delete("other 01")).wait().unwrap();
         let run = |compares, success| drop(keyspace.txn(txn(compares, success)).wait().unwrap());
@@ -144,7 +145,7 @@ impl Before {
         machine.disk.freeze();
         drop(keyspace);
         let machine = machine.after_power_cut(CrashStyle::KeepNone);
-        Before { machine, hit, answered, in_base, revision, flushed }
+        Before { machine, hit, answered, in_db, revision, flushed }
     }
 
     /// A salvage after each offset at which these bytes lie was damaged, by one byte.
@@ -153,8 +154,12 @@ impl Before {
             Machine { disk: self.machine.disk.restart(), clock: self.machine.clock.clone(), seed: self.machine.seed };
         let file = dir().join("base.redb");
         let image = machine.disk.contents(&file).unwrap();
-        let offsets: Vec<usize> =
-            image.windows(needle.len()).enumerate().filter(|(_, part)| *part == needle).map(|(at, _)| at).collect();
+        let offsets: Vec<usize> = image
+            .windows(needle.len())
+            .enumerate()
+            .filter(|(_, memtable)| *memtable == needle)
+            .map(|(at, _)| at)
+            .collect();
         offsets.iter().for_each(|at| machine.disk.flip_bit(&file, *at as u64 * 8).unwrap());
         if offsets.is_empty() { None } else { Some(Salvage::of(machine)) }
     }
@@ -203,7 +208,7 @@ impl Salvage {
         let replaced = match then {
             Then::DeleteAndPut => true,
             Then::KeepLease => numbers && lease,
-            // What conditions came to is in the log.
+            // What conditions came to is in the WAL.
             Then::Put
             | Then::PutAndGet
             | Then::CompareMod
@@ -252,7 +257,7 @@ fn of_the_frame_that_cannot_be_applied_what_comes_before_the_transaction_is() {
     gate.somebody_waits();
     // These have one frame, for they all wait.
     let before = keyspace.put(put("b", "frame 2"));
-    // What it looks at was changed before it in the frame, so that its branch is not in the log.
+    // What it looks at was changed before it in the frame, so that its branch is not in the WAL.
     let less = Compare { range: KeyRange::all(), ..compare(HIT, CompareResult::Less, CompareTarget::Value(value)) };
     let undecided = txn(vec![less], Vec::new());
     let (undecided, behind) = (keyspace.txn(undecided), keyspace.put(put("c", "frame 2")));
@@ -265,9 +270,9 @@ fn of_the_frame_that_cannot_be_applied_what_comes_before_the_transaction_is() {
     machine.disk.freeze();
     drop(keyspace);
     let machine = machine.after_power_cut(CrashStyle::KeepNone);
-    let in_base = answered.clone();
+    let in_db = answered.clone();
     let before =
-        Before { hit: answered[HIT.as_bytes()].clone(), machine, answered, in_base, revision, flushed: revision };
+        Before { hit: answered[HIT.as_bytes()].clone(), machine, answered, in_db, revision, flushed: revision };
     let Salvage { report, answers } = before.hit(&[b'v'; 700]).unwrap();
     assert_eq!((report.revision, report.frames), (Revision(4), 1), "{report:?}");
     assert_eq!(answers.keys().collect::<Vec<_>>(), ["a", "b"]);
@@ -305,7 +310,7 @@ fn a_key_without_its_row_and_a_chunk_of_its_value_is_not_put_together() {
         |needle: &[u8]| (0..image.len() - 20).filter(|at| image[*at..].starts_with(needle)).collect::<Vec<_>>();
     let (names, chunks) = (offsets(HIT.as_bytes()), offsets(&before.hit.value[4900..4910]));
     assert!(names.len() >= 2 && !chunks.is_empty());
-    let mut without_log = 0;
+    let mut without_wal = 0;
     for name in names {
         let machine = Machine { disk: before.machine.disk.restart(), ..before.machine.clone() };
         for at in chunks.iter().copied().chain([name]) {
@@ -316,11 +321,11 @@ fn a_key_without_its_row_and_a_chunk_of_its_value_is_not_put_together() {
         assert!(
             answers
                 .iter()
-                .all(|(key, kv)| [&before.in_base, &before.answered].iter().any(|all| all.get(key) == Some(kv)))
+                .all(|(key, kv)| [&before.in_db, &before.answered].iter().any(|all| all.get(key) == Some(kv)))
         );
-        without_log += u64::from(report.revision < before.revision);
+        without_wal += u64::from(report.revision < before.revision);
     }
-    assert!(without_log > 0);
+    assert!(without_wal > 0);
 }
 
 /// `.ci/run quick` does without them.

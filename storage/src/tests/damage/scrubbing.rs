@@ -18,7 +18,7 @@ pub(crate) fn scrub(keyspace: &Keyspace, bytes_max: usize) -> Result<ScrubStep, 
     Ok(sum)
 }
 
-fn base_file() -> PathBuf {
+fn db_file() -> PathBuf {
     dir().join("base.redb")
 }
 
@@ -79,17 +79,17 @@ fn a_scrub_reads_the_files_and_writes_nothing() {
     put_in_log_alone(&keyspace, "in the log alone");
     machine.disk.reset_counts();
     let found = scrub(&keyspace, 10_000).unwrap();
-    let (total, base) = (machine.disk.total(), machine.disk.counts(base_file()));
+    let (total, db) = (machine.disk.total(), machine.disk.counts(db_file()));
     assert_eq!((total.changes, total.syncs, total.bytes_written), (0, 0, 0));
     assert!(found.rows >= 2 * 500 && found.damage.is_empty(), "{found:?}");
-    assert!(found.frames >= 1 && base.bytes_read >= 500 * 200, "{found:?} {base:?}");
-    assert!(found.bytes_read >= base.bytes_read, "{found:?} {base:?}");
+    assert!(found.frames >= 1 && db.bytes_read >= 500 * 200, "{found:?} {db:?}");
+    assert!(found.bytes_read >= db.bytes_read, "{found:?} {db:?}");
 }
 
-/// Puts a value that is in the log and not in base: a flush that was asked for before has ended.
+/// Puts a value that is in the WAL and not in the database file: a flush that was asked for before has ended.
 fn put_in_log_alone(keyspace: &Keyspace, value: &'static str) {
     loop {
-        let position = |keyspace: &Keyspace| keyspace.inner.shared.published().sources.base.applied().position;
+        let position = |keyspace: &Keyspace| keyspace.inner.shared.published().sources.db.applied().position;
         let before = position(keyspace);
         for n in 0..4 {
             keyspace.put(put(&format!("last {n}"), value)).wait().unwrap();
@@ -123,7 +123,7 @@ fn alter(machine: &Machine, file: &PathBuf, bytes: &[u8], within: usize) -> usiz
 fn an_altered_value_is_named_and_everything_else_goes_on() {
     let machine = Machine::new(2);
     let keyspace = with_keys(&machine);
-    assert!(alter(&machine, &base_file(), b"key number 0123value", 20) > 0);
+    assert!(alter(&machine, &db_file(), b"key number 0123value", 20) > 0);
     let found = scrub(&keyspace, 5000).unwrap();
     let [Error::Corrupt { place, reason }] = found.damage.as_slice() else { panic!("{found:?}") };
     assert!(place.contains("base.redb") && place.contains("history") && reason.contains("row "), "{place} {reason}");
@@ -139,7 +139,7 @@ fn an_altered_value_is_named_and_everything_else_goes_on() {
 fn an_altered_key_ends_the_writes() {
     let machine = Machine::new(3);
     let keyspace = with_keys(&machine);
-    assert!(alter(&machine, &base_file(), b"key number 0200\0\x01", 0) > 0);
+    assert!(alter(&machine, &db_file(), b"key number 0200\0\x01", 0) > 0);
     let error = scrub(&keyspace, 5000).unwrap_err();
     let text = error.to_string();
     assert!(text.contains("base.redb, index") && text.contains("the page at offset"), "{text}");
@@ -153,18 +153,18 @@ fn an_altered_key_ends_the_writes() {
 }
 
 #[test]
-fn a_damaged_frame_is_named_and_what_it_held_is_brought_to_base() {
+fn a_damaged_frame_is_named_and_what_it_held_is_brought_to_db() {
     let machine = Machine::new(4);
     let keyspace = with_keys(&machine);
     put_in_log_alone(&keyspace, "a value to be found");
     let position = keyspace.status().applied;
-    let log = machine.disk.files().into_iter().rfind(|file| file.starts_with(dir().join("segments"))).unwrap();
-    assert!(alter(&machine, &log, b"a value to be found", 0) >= 1);
+    let wal = machine.disk.files().into_iter().rfind(|file| file.starts_with(dir().join("segments"))).unwrap();
+    assert!(alter(&machine, &wal, b"a value to be found", 0) >= 1);
     let found = scrub(&keyspace, 1000).unwrap();
     let Some(Error::Corrupt { place, reason }) = found.damage.last() else { panic!("{found:?}") };
     assert!(place.contains(".seg at offset") && reason.contains("brought to base"), "{place} {reason}");
     // Without being asked.
-    keyspace.inner.shared.wait_for_base(|head| (head.sources.base.applied().position >= position).then_some(()));
+    keyspace.inner.shared.wait_for_db(|head| (head.sources.db.applied().position >= position).then_some(()));
     let found = scrub(&keyspace, 1000).unwrap();
     let Some(Error::Corrupt { reason, .. }) = found.damage.last() else { panic!("{found:?}") };
     assert!(reason.contains("base has all of that"), "{reason}");

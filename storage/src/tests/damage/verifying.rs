@@ -9,7 +9,7 @@ fn look(machine: &Machine) -> Result<VerifyReport, Error> {
     verify(&dir(), &disk, 1 << 20)
 }
 
-/// A directory whose process lost power, with data in base and in the log; of each key the last value.
+/// A directory whose process lost power, with data in the database file and in the WAL; of each key the last value.
 fn after_a_crash(seed: u64) -> Machine {
     let machine = Machine::new(seed);
     let keyspace = machine.open().unwrap();
@@ -58,7 +58,7 @@ fn what_is_no_data_directory_is_not_looked_at() {
 #[test]
 fn a_flipped_bit_in_a_value_and_a_cut_log_are_named() {
     let mut rng = Prng::new(3);
-    let (mut base, mut log) = (0, 0);
+    let (mut db, mut wal) = (0, 0);
     for seed in 0..40 {
         let machine = after_a_crash(seed);
         let name = if seed % 2 == 0 { "base.redb" } else { "segments" };
@@ -79,28 +79,28 @@ fn a_flipped_bit_in_a_value_and_a_cut_log_are_named() {
         let report = look(&machine).unwrap();
         assert_eq!(files(&machine), before);
         match report.damage.first() {
-            Some(Error::Corrupt { place, .. }) if place.contains("offset") => log += 1,
+            Some(Error::Corrupt { place, .. }) if place.contains("offset") => wal += 1,
             Some(Error::Corrupt { place, .. }) if ["index", "history"].iter().any(|table| place.contains(table)) => {
                 assert!(place.starts_with("/data/base.redb, "), "{place}");
-                base += 1
+                db += 1
             }
             // A page that is no longer in use.
             None if name == "base.redb" => {}
             other => panic!("{target:?} at {at}: {other:?}"),
         }
     }
-    println!("{base} found in base, {log} in the log");
-    assert!(base >= 8 && log >= 15, "{base}, {log}");
+    println!("{db} found in base, {wal} in the log");
+    assert!(db >= 8 && wal >= 15, "{db}, {wal}");
 }
 
 #[test]
-fn a_base_of_another_history_is_named() {
+fn a_db_of_another_history_is_named() {
     let (one, other) = (after_a_crash(1), after_a_crash(2));
-    let base = dir().join("base.redb");
-    let bytes = other.disk.contents(&base).unwrap();
-    one.disk.damage(&base, 0, &bytes).unwrap();
+    let db = dir().join("base.redb");
+    let bytes = other.disk.contents(&db).unwrap();
+    one.disk.damage(&db, 0, &bytes).unwrap();
     let report = look(&one).unwrap();
-    assert!(matches!(report.damage.as_slice(), [Error::LogMismatch { .. }]), "{report:?}");
+    assert!(matches!(report.damage.as_slice(), [Error::WalMismatch { .. }]), "{report:?}");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::*;
 use crate::engine::lease_clock::KeepAlive;
 use crate::tests::gate::{Gate, Meets, within};
-use crate::wal::MemoryLog;
+use crate::wal::MemoryWal;
 
 /// Reads come from the disk.
 fn uncached() -> Options {
@@ -151,15 +151,15 @@ fn a_wait_for_a_flush_is_counted_while_it_lasts() {
 
 #[test]
 fn a_log_that_fails_leaves_readable_what_lies_on_the_disk_alone() {
-    let (machine, log) = (Machine::new(1), MemoryLog::new(LogId(7)));
-    let open = || Keyspace::open_with_log(&dir(), uncached(), machine.environment(), Box::new(log.clone())).unwrap();
+    let (machine, wal) = (Machine::new(1), MemoryWal::new(WalId(7)));
+    let open = || Keyspace::open_with_wal(&dir(), uncached(), machine.environment(), Box::new(wal.clone())).unwrap();
     let keyspace = open();
     for n in 0..300 {
         keyspace.put(put(&format!("key {n}"), vec![n as u8; 500])).wait().unwrap();
     }
     keyspace.close().unwrap();
     let keyspace = open();
-    log.fail();
+    wal.fail();
     assert_eq!(keyspace.put(put("a", "1")).wait(), Err(Error::OutcomeUnknown));
     let other = keyspace.clone();
     drop(within("the end", move || Pending::new(async move { Ok(other.failed().await) }).wait()));
@@ -253,7 +253,7 @@ fn a_start_knows_what_thousands_of_keys_were() {
 }
 
 #[test]
-fn a_long_log_is_replayed_in_steps_whatever_goes_to_base_on_the_way() {
+fn a_long_log_is_replayed_in_steps_whatever_goes_to_db_on_the_way() {
     const KEYS: i64 = 3000;
     let machine = Machine::new(1);
     // Values that make several steps of 4 MiB.
@@ -268,9 +268,9 @@ fn a_long_log_is_replayed_in_steps_whatever_goes_to_base_on_the_way() {
     (1..5).for_each(put_all);
     drop(keyspace);
     // In memory as a whole, and in parts of which the first ones are flushed before the last ones are replayed.
-    for recent_bytes in [64 << 20, 4 << 20] {
+    for memtable_bytes in [64 << 20, 4 << 20] {
         let machine = machine.after_power_cut(fs::sim::CrashStyle::KeepNone);
-        let options = Options { recent_bytes, ..Options::standard() };
+        let options = Options { memtable_bytes, ..Options::standard() };
         let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
         assert!(keyspace.status().opened.frames_replayed > 3);
         assert_eq!(keyspace.revision(), Revision(1 + 5 * KEYS));

@@ -13,7 +13,8 @@ const STRANGER: &str = "/data/log/etcd.log";
 /// A directory as 0.5.0 leaves it after a kill, with two segments.
 fn former() -> Machine {
     let machine = Machine::new(1);
-    let keyspace = Keyspace::open(&dir(), Options { recent_bytes: 4 << 20, ..small() }, machine.environment()).unwrap();
+    let keyspace =
+        Keyspace::open(&dir(), Options { memtable_bytes: 4 << 20, ..small() }, machine.environment()).unwrap();
     (0..PUTS).for_each(|number| drop(keyspace.put(put(&number.to_string(), vec![number; 2500])).wait().unwrap()));
     drop(keyspace);
 
@@ -51,7 +52,7 @@ fn the_way_up_and_the_way_down_survive_a_power_cut_at_any_step() {
     machine.disk.open(Path::new(STRANGER), OpenMode::CreateNew).unwrap();
     machine.disk.record();
 
-    drop(Keyspace::open(&dir(), Options { recent_bytes: 4 << 20, ..small() }, machine.environment()).unwrap());
+    drop(Keyspace::open(&dir(), Options { memtable_bytes: 4 << 20, ..small() }, machine.environment()).unwrap());
     assert!(machine.disk.contents(STRANGER).is_some());
     downgrade(&dir(), &machine.environment().fs).unwrap();
     assert!(machine.disk.contents(STRANGER).is_some() && format(&machine) == 1);

@@ -6,7 +6,7 @@ use crate::fs::sim::CrashStyle;
 use crate::keyspace::lifecycle::monitor::QUIET_CHECKS;
 
 const MIB: u64 = 1 << 20;
-/// Each put is a frame that may leave its value in the log, and is not bulky.
+/// Each put is a frame that may leave its value in the WAL, and is not bulky.
 const VALUE_BYTES: usize = 100_000;
 /// The puts that fill the segment of 16 MiB, which comes before the first of 64 MiB.
 const RAMP: u64 = 165;
@@ -62,7 +62,7 @@ fn an_orderly_stop_leaves_no_long_segment() {
 #[test]
 fn an_orderly_stop_keeps_the_short_files_for_reuse() {
     let machine = Machine::new(1);
-    // These values are too small to stay in the log.
+    // These values are too small to stay in the WAL.
     let value = Bytes::from(vec![7; 3000]);
     let write = |keyspace: &Keyspace, frames: usize| {
         let success: Vec<_> = (0..32).map(|number| Op::Put(put(&number.to_string(), value.clone()))).collect();
@@ -93,8 +93,8 @@ mod slow {
         fill(&keyspace, 0..RAMP + 100);
         keyspace.flush().unwrap();
         assert_eq!(lengths(&machine, &[".seg"]).last(), Some(&64));
-        let in_log = keyspace.inner.shared.base().used_files().value_bytes();
-        assert_eq!(in_log, (RAMP + 100) * VALUE_BYTES as u64);
+        let in_wal = keyspace.inner.shared.db().used_files().value_bytes();
+        assert_eq!(in_wal, (RAMP + 100) * VALUE_BYTES as u64);
 
         let keyspace = open(&machine.after_power_cut(CrashStyle::Sectors));
         assert_eq!(get(&keyspace, &(RAMP + 99).to_string()).unwrap().value.len(), VALUE_BYTES);
@@ -114,7 +114,7 @@ mod slow {
         keyspace.wait_swept(revision).unwrap();
 
         (0..2).for_each(|_| keyspace.flush().unwrap());
-        // The last long segment leaves the log first, and is a value file until its values are relocated.
+        // The last long segment leaves the WAL first, and is a value file until its values are relocated.
         await_lengths(&machine, &[".seg", ".new"], &[4]);
         await_lengths(&machine, &[".val"], &[4, 16, 64]);
         keyspace.close().unwrap();
@@ -128,7 +128,7 @@ mod slow {
         fill(&keyspace, 0..RAMP + 400);
         keyspace.flush().unwrap();
         // The long segment is more than half full.
-        assert!(keyspace.inner.shared.base().used_files().value_bytes() > (4 + 16 + 32) * MIB);
+        assert!(keyspace.inner.shared.db().used_files().value_bytes() > (4 + 16 + 32) * MIB);
 
         keyspace.flush().unwrap();
         await_lengths(&machine, &[".seg", ".new"], &[4]);

@@ -13,7 +13,7 @@ const SMALL: usize = 100;
 const LARGE: usize = 6000;
 
 fn open(machine: &Machine) -> Keyspace {
-    let options = Options { recent_bytes: 4 << 20, recent_changes: 1000, ..small() };
+    let options = Options { memtable_bytes: 4 << 20, memtable_changes: 1000, ..small() };
     Keyspace::open(&dir(), options, machine.environment()).unwrap()
 }
 
@@ -159,7 +159,7 @@ fn a_power_cut_during_a_repair_leaves_every_write_or_a_refusal() {
         fill(&keyspace, 12..13, LARGE);
         each_power_cut(&machine, |after| match Keyspace::open(&dir(), small(), after.environment()) {
             Ok(keyspace) => check(&keyspace, 0..(keyspace.revision().0 as u64 - 1).max(12), LARGE),
-            Err(error) => assert!(matches!(error, Error::Corrupt { .. } | Error::LogMismatch { .. }), "{error}"),
+            Err(error) => assert!(matches!(error, Error::Corrupt { .. } | Error::WalMismatch { .. }), "{error}"),
         });
     }
 }
@@ -257,12 +257,12 @@ fn a_store_that_has_taken_the_directorys_place_is_left_alone() {
 fn a_quiet_keyspace_flushes_after_a_minute_of_looks() {
     let keyspace = open(&Machine::new(1));
     fill(&keyspace, 0..5, SMALL);
-    let flushed = |head: &crate::engine::shared::Published| head.sources.base.applied().revision;
+    let flushed = |head: &crate::engine::shared::Published| head.sources.db.applied().revision;
 
     (1..QUIET_CHECKS).for_each(|_| look(&keyspace));
     assert!(keyspace.inner.shared.published().sources.frozen.is_none());
     assert_eq!(flushed(&keyspace.inner.shared.published()), Revision(1));
 
     look(&keyspace);
-    keyspace.inner.shared.wait_for_base(|head| (flushed(head) == Revision(6)).then_some(()));
+    keyspace.inner.shared.wait_for_db(|head| (flushed(head) == Revision(6)).then_some(()));
 }

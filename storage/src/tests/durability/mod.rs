@@ -6,13 +6,13 @@ mod endings;
 mod failures;
 mod former_names;
 mod grown_segments;
-mod log_end;
 mod lost_files;
 mod real_disk;
 mod refused_starts;
 mod stalls;
 mod value_files;
 mod value_locations;
+mod wal_end;
 
 /// Ends the disk's recording, and checks the machine as power cuts after each step leave it.
 fn each_power_cut(machine: &Machine, check: impl Fn(&Machine)) {

@@ -8,10 +8,10 @@ use crate::dir::Directory;
 use crate::fs::sim::CrashStyle;
 use crate::fs::{FileSystem, OpenMode};
 use crate::wal::frame::{FrameBuffer, FrameHeader};
-use crate::wal::{LocalLog, Log};
+use crate::wal::{LocalWal, Wal};
 
 const SEGMENT: &str = "/data/segments/0000000000000001.seg";
-const BASE: &str = "/data/base.redb";
+const DB: &str = "/data/base.redb";
 
 fn write(machine: &Machine, path: &str, bytes: &[u8]) {
     let path = Path::new(path);
@@ -37,7 +37,7 @@ fn lose_a_sector(machine: &Machine, file: &str, byte: u8) {
     machine.disk.zero(file, (at as u64).next_multiple_of(512), 512).unwrap();
 }
 
-fn append(log: &mut LocalLog, command: &[u8]) {
+fn append(wal: &mut LocalWal, command: &[u8]) {
     let mut frame = FrameBuffer::new(&FrameHeader {
         member: MemberId(9),
         generation: 1,
@@ -49,10 +49,11 @@ fn append(log: &mut LocalLog, command: &[u8]) {
     });
     // No release knows this kind of command.
     frame.push(250, |payload| payload.extend_from_slice(command));
-    log.append(&mut frame, Digest::default()).unwrap();
+    wal.append(&mut frame, Digest::default()).unwrap();
 }
 
-/// A crashed keyspace with `a` in base and `b` in the log, and with all else that a start repairs but a torn frame.
+/// A crashed keyspace with `a` in the database file and `b` in the WAL, and with all else that a start repairs but a
+/// torn frame.
 fn crashed() -> Machine {
     let machine = Machine::new(1);
     let keyspace = machine.open().unwrap();
@@ -76,16 +77,16 @@ fn repairs_are_made_only_by_a_start_that_is_accepted() {
         spoil(&machine);
         machine
     };
-    check_refused(&torn(&|machine| machine.disk.remove(Path::new(BASE)).unwrap()), Machine::open, "is missing");
-    check_refused(&torn(&|machine| machine.disk.zero(BASE, 0, 512).unwrap()), Machine::open, "not a file of redb");
+    check_refused(&torn(&|machine| machine.disk.remove(Path::new(DB)).unwrap()), Machine::open, "is missing");
+    check_refused(&torn(&|machine| machine.disk.zero(DB, 0, 512).unwrap()), Machine::open, "not a file of redb");
     for (puts, reason) in [(1, "digest"), (5, ".seg at offset")] {
         let other = Machine::new(2);
         let keyspace = other.open().unwrap();
         (0..puts).for_each(|_| drop(keyspace.put(put("c", "1")).wait().unwrap()));
         keyspace.close().unwrap();
         let swap = |machine: &Machine| {
-            machine.disk.remove(Path::new(BASE)).unwrap();
-            write(machine, BASE, &other.disk.contents(BASE).unwrap());
+            machine.disk.remove(Path::new(DB)).unwrap();
+            write(machine, DB, &other.disk.contents(DB).unwrap());
         };
         check_refused(&torn(&swap), Machine::open, reason);
     }
@@ -101,10 +102,10 @@ fn repairs_are_made_only_by_a_start_that_is_accepted() {
 fn a_replay_that_fails_changes_nothing() {
     let machine = crashed();
     let fs = machine.environment().fs;
-    let id = Directory::open_read_only(&fs, &dir()).unwrap().identity.log;
-    let mut log = LocalLog::open(fs, &dir().join("segments"), id, 64 << 10).unwrap();
-    append(&mut log, b"whole");
-    append(&mut log, &[b'c'; 3000]);
+    let id = Directory::open_read_only(&fs, &dir()).unwrap().identity.wal;
+    let mut wal = LocalWal::open(fs, &dir().join("segments"), id, 64 << 10).unwrap();
+    append(&mut wal, b"whole");
+    append(&mut wal, &[b'c'; 3000]);
     lose_a_sector(&machine, SEGMENT, b'c');
     check_refused(&machine, Machine::open, "damaged");
 }
@@ -137,8 +138,8 @@ fn the_log_of_a_member_is_repaired_by_its_first_record() {
     drop(lock().open_records().unwrap());
     assert!(files(&machine) == before);
     append(&mut lock().open_records().unwrap(), b"short");
-    let log = lock().open_records().unwrap();
-    assert_eq!((log.recovery().frames, log.recovery().cut), (1, None));
+    let wal = lock().open_records().unwrap();
+    assert_eq!((wal.recovery().frames, wal.recovery().cut), (1, None));
 }
 
 #[test]

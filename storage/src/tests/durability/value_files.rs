@@ -1,4 +1,4 @@
-//! Large values that stay in the log: written once, relocated, removed, damaged, and on a disk that fills up.
+//! Large values that stay in the WAL: written once, relocated, removed, damaged, and on a disk that fills up.
 
 use std::ops::Range;
 use std::path::Path;
@@ -6,14 +6,14 @@ use std::path::Path;
 use super::*;
 use crate::fs::FileSystem;
 use crate::fs::sim::{CrashStyle, Prng};
-use crate::wal::{LocalLog, Log};
+use crate::wal::{LocalWal, Wal};
 
 const KEYS: u64 = 200;
 const VALUE_BYTES: u64 = 6000;
 
 fn options() -> Options {
     let tuning = Tuning { by_turns: true, ..Tuning::STANDARD };
-    Options { recent_bytes: 4 << 20, recent_changes: 1000, tuning, ..small() }
+    Options { memtable_bytes: 4 << 20, memtable_changes: 1000, tuning, ..small() }
 }
 
 fn open(machine: &Machine) -> Keyspace {
@@ -82,13 +82,13 @@ fn format(machine: &Machine) -> u32 {
 fn values_are_written_once_count_as_data_and_enter_the_file_by_a_defragmentation() {
     let (machine, keyspace) = filled();
     let shared = &keyspace.inner.shared;
-    assert!(shared.base().bytes_written() < KEYS * VALUE_BYTES / 4);
-    assert!(shared.base().in_use_bytes() > KEYS * VALUE_BYTES);
+    assert!(shared.db().bytes_written() < KEYS * VALUE_BYTES / 4);
+    assert!(shared.db().in_use_bytes() > KEYS * VALUE_BYTES);
     assert_eq!(format(&machine), 6);
     assert!(history(&keyspace, 2).iter().map(|change| change.key_value().unwrap().value).eq((0..KEYS).map(value)));
     assert!(rewrite(&keyspace).unwrap().bytes_after < KEYS * VALUE_BYTES * 5 / 4);
     assert_eq!((format(&machine), value_files(&machine)), (3, vec![]));
-    // The new file and the log agree on the pins.
+    // The new file and the WAL agree on the pins.
     fill(&keyspace, KEYS..2 * KEYS);
     settle(&keyspace);
     assert!(value_files(&machine).len() > 15);
@@ -265,18 +265,18 @@ fn values_leave_the_log_before_anybody_else_gets_it() {
     let member = machine.after_power_cut(CrashStyle::KeepAll);
     MemberDirectory::lock(&dir(), small(), &member.environment()).unwrap().become_member(1, MemberId(1)).unwrap();
     let fs = member.environment().fs;
-    db::BaseReader::of_file(&fs, &dir().join("base.redb"), 1 << 20).unwrap().verify().unwrap();
+    db::DbReader::of_file(&fs, &dir().join("base.redb"), 1 << 20).unwrap().verify().unwrap();
 
     let sender = machine.after_power_cut(CrashStyle::KeepAll).open().unwrap();
     db::copy::transfer::receive(&fs, Path::new("/received"), 1 << 20, sender.state_pieces(Position(1)).unwrap())
         .unwrap();
-    db::BaseReader::of_file(&fs, Path::new("/received"), 1 << 20).unwrap().verify().unwrap();
+    db::DbReader::of_file(&fs, Path::new("/received"), 1 << 20).unwrap().verify().unwrap();
 
     let environment = machine.environment();
-    let id = crate::dir::Directory::open_read_only(&environment.fs, &dir()).unwrap().identity.log;
-    let log: Box<dyn Log> =
-        Box::new(LocalLog::open(environment.fs.clone(), &dir().join("segments"), id, 64 << 10).unwrap());
-    let keyspace = Keyspace::open_with_log(&dir(), options(), environment, log).unwrap();
+    let id = crate::dir::Directory::open_read_only(&environment.fs, &dir()).unwrap().identity.wal;
+    let wal: Box<dyn Wal> =
+        Box::new(LocalWal::open(environment.fs.clone(), &dir().join("segments"), id, 64 << 10).unwrap());
+    let keyspace = Keyspace::open_with_wal(&dir(), options(), environment, wal).unwrap();
     fill(&keyspace, KEYS..2 * KEYS);
     settle(&keyspace);
     assert_eq!(format(&machine), 3);
@@ -305,12 +305,12 @@ fn a_disk_that_others_fill_within_a_step_of_relocation_costs_only_ballast() {
     drop_keys(&keyspace, (0..KEYS).filter(|number| number % 3 != 0));
     keyspace.freeze();
     while keyspace.give_turn().unwrap() != "carry" {}
-    let base = keyspace.inner.shared.base();
-    let segment = base.used_files().segments().next().unwrap().0;
-    let step = base.plan_relocation(segment).unwrap();
+    let db = keyspace.inner.shared.db();
+    let segment = db.used_files().segments().next().unwrap().0;
+    let step = db.plan_relocation(segment).unwrap();
     let volume = machine.disk.volume(&dir()).unwrap();
     machine.disk.set_capacity(volume.total - volume.free);
-    base.relocate(&step).unwrap();
+    db.relocate(&step).unwrap();
     assert!(settle(&keyspace) > 10 && value_files(&machine).len() < 2);
     check(&keyspace, (0..KEYS).step_by(3));
 }
@@ -318,17 +318,17 @@ fn a_disk_that_others_fill_within_a_step_of_relocation_costs_only_ballast() {
 #[test]
 fn a_scrub_goes_on_behind_a_value_that_was_relocated_meanwhile() {
     let (_machine, keyspace) = filled();
-    let base = keyspace.inner.shared.base();
-    (0..KEYS + 10).for_each(|_| assert!(!base.scrub_step(1).unwrap().done));
-    base.relocate_all().unwrap();
-    while !base.scrub_step(1 << 20).unwrap().done {}
+    let db = keyspace.inner.shared.db();
+    (0..KEYS + 10).for_each(|_| assert!(!db.scrub_step(1).unwrap().done));
+    db.relocate_all().unwrap();
+    while !db.scrub_step(1 << 20).unwrap().done {}
 }
 
 #[test]
 fn a_scrub_raises_no_alarm_when_a_defragmentation_replaces_pointers_that_it_has_passed() {
     for steps in [10, KEYS + 10, 2 * KEYS] {
         let (_machine, keyspace) = filled();
-        let scrub_step = |bytes| keyspace.inner.shared.base().scrub_step(bytes).unwrap();
+        let scrub_step = |bytes| keyspace.inner.shared.db().scrub_step(bytes).unwrap();
         (0..steps).for_each(|_| assert!(!scrub_step(1).done));
         rewrite(&keyspace).unwrap();
         while !scrub_step(1 << 20).done {}
@@ -338,7 +338,7 @@ fn a_scrub_raises_no_alarm_when_a_defragmentation_replaces_pointers_that_it_has_
 #[test]
 fn a_step_of_relocation_needs_no_more_space_than_it_asks_for() {
     let machine = Machine::new(1);
-    let options = Options { segment_bytes: 2400 << 10, cache_bytes: 64 << 20, recent_bytes: 16 << 20, ..options() };
+    let options = Options { segment_bytes: 2400 << 10, cache_bytes: 64 << 20, memtable_bytes: 16 << 20, ..options() };
     let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
     // Such values take redb's large pages, which it places behind gaps.
     for number in 0..400 {
@@ -347,16 +347,16 @@ fn a_step_of_relocation_needs_no_more_space_than_it_asks_for() {
             settle(&keyspace);
         }
     }
-    let base = keyspace.inner.shared.base();
-    assert!(base.used_files().value_bytes() > 16 << 20);
-    let oldest = || base.used_files().segments().next();
+    let db = keyspace.inner.shared.db();
+    assert!(db.used_files().value_bytes() > 16 << 20);
+    let oldest = || db.used_files().segments().next();
     while let Some((segment, _)) = oldest() {
         let volume = machine.disk.volume(&dir()).unwrap();
         let step = (8..64).find_map(|eighths| {
             machine.disk.set_capacity(volume.total - volume.free + (eighths << 17));
-            base.plan_relocation(segment).ok()
+            db.plan_relocation(segment).ok()
         });
-        base.relocate(&step.unwrap()).unwrap();
+        db.relocate(&step.unwrap()).unwrap();
     }
 }
 

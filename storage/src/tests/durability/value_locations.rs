@@ -1,4 +1,4 @@
-//! The large values of transactions stay in the log too, each under the key that it was put for.
+//! The large values of transactions stay in the WAL too, each under the key that it was put for.
 
 use super::*;
 use crate::fs::sim::CrashStyle;
@@ -18,7 +18,7 @@ fn branching(succeeds: bool, success: Vec<Op>, failure: Vec<Op>) -> Txn {
 #[test]
 fn only_the_values_of_the_branches_taken_stay_in_the_log() {
     let machine = Machine::new(1);
-    let options = Options { recent_bytes: 4 << 20, batch_bytes: 1 << 20, ..small() };
+    let options = Options { memtable_bytes: 4 << 20, batch_bytes: 1 << 20, ..small() };
     let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
     let nested = branching(false, vec![large("b", 1)], vec![Op::Put(put("small", "")), large("b", 2)]);
     let outer = branching(true, vec![large("a", 3), Op::Txn(nested), large("c", 4)], vec![large("a", 5)]);
@@ -32,7 +32,7 @@ fn only_the_values_of_the_branches_taken_stay_in_the_log() {
     let first = first.wait().unwrap().revision;
     second.wait().unwrap();
     keyspace.flush().unwrap();
-    assert_eq!(keyspace.inner.shared.base().used_files().value_bytes(), 4 * VALUE_BYTES as u64);
+    assert_eq!(keyspace.inner.shared.db().used_files().value_bytes(), 4 * VALUE_BYTES as u64);
     drop(keyspace);
 
     let keyspace = machine.after_power_cut(CrashStyle::KeepNone).open().unwrap();

@@ -32,7 +32,7 @@ fn check_quiet_key(keyspace: &Keyspace) {
     let view = keyspace.uneven_history();
     let old = view.get(QUIET.as_bytes(), RevisionPair::last_of(Revision(2))).unwrap().expect("it is kept");
     assert_eq!(view.fetch(&old).unwrap().value, "red");
-    assert!(view.even_floor() > Revision(3) && view.floor_of(QUIET.as_bytes()) == Revision(1));
+    assert!(view.oldest_retained_of_all() > Revision(3) && view.oldest_retained_of(QUIET.as_bytes()) == Revision(1));
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn a_quiet_key_outlasts_busy_ones_wherever_they_are() {
     for (name, compresses) in names.into_iter().flat_map(|name| [(name, false), (name, true)]) {
         let machine = Machine::new(1);
         let keyspace =
-            with_quiet_key(&machine, Options { recent_bytes: 8 << 20, recent_changes: 1000, ..small() }, LIMIT / 4);
+            with_quiet_key(&machine, Options { memtable_bytes: 8 << 20, memtable_changes: 1000, ..small() }, LIMIT / 4);
         keyspace.compress_values(compresses).unwrap();
         (0..2).for_each(|_| churn(&keyspace, 120, name));
         check_quiet_key(&keyspace);
@@ -66,14 +66,14 @@ fn a_view_is_refused_below_its_oldest_retained_revision_or_names_the_keys_that_i
     let even = keyspace.history();
     assert_eq!(
         even.scan(&KeyRange::all(), Revision(9), 10).unwrap_err(),
-        Error::Compacted { asked: 9, floor: even.floor().0 }
+        Error::Compacted { asked: 9, compacted: even.oldest_retained().0 }
     );
-    assert_eq!(even.scan(&KeyRange::all(), even.floor(), 10).unwrap().0.len(), 2);
+    assert_eq!(even.scan(&KeyRange::all(), even.oldest_retained(), 10).unwrap().0.len(), 2);
     let uneven = keyspace.uneven_history();
     assert_eq!(uneven.scan(&KeyRange::all(), Revision(9), 10).unwrap().0.len(), 1);
     let gap = HistoryGap {
         range: KeyRange::single(key("/busy")),
-        begins: even.floor(),
+        begins: even.oldest_retained(),
         is_busy: true,
         keeps_deletions: true,
     };
@@ -84,19 +84,21 @@ fn a_view_is_refused_below_its_oldest_retained_revision_or_names_the_keys_that_i
 fn the_gap_of_a_busy_key_stays_named_among_any_number_of_forgotten_keys() {
     let keyspace = with_quiet_key(&Machine::new(3), small(), LIMIT);
     churn(&keyspace, 50, |_| "/busy".to_owned());
-    let begins = keyspace.history().floor();
+    let begins = keyspace.history().oldest_retained();
     for round in 0..3 {
         for nth in 0..150 {
             keyspace.forget(KeyRange::single(key(&format!("{round} {nth}"))), Revision(0)).wait().unwrap();
         }
         keyspace.wait_swept(keyspace.revision()).unwrap();
     }
-    assert_eq!(keyspace.uneven_history().floor_of(b"/busy"), begins);
+    assert_eq!(keyspace.uneven_history().oldest_retained_of(b"/busy"), begins);
 
     let view = keyspace.uneven_history();
     let compacted = keyspace.status().compacted;
-    assert!(view.gaps(&KeyRange::all()).count() <= 256 && view.floor() < begins);
-    assert!((0..450).all(|nth| view.floor_of(format!("{} {}", nth / 150, nth % 150).as_bytes()) == compacted));
+    assert!(view.gaps(&KeyRange::all()).count() <= 256 && view.oldest_retained() < begins);
+    assert!(
+        (0..450).all(|nth| view.oldest_retained_of(format!("{} {}", nth / 150, nth % 150).as_bytes()) == compacted)
+    );
 }
 
 #[test]

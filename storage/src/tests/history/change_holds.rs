@@ -24,7 +24,7 @@ fn held_changes_outlive_a_compaction_until_the_hold_moves_on() {
     hold.advance(last).unwrap();
     keyspace.wait_swept(last).unwrap();
     assert_eq!(hold.renew(), Ok(false));
-    assert_eq!(hold.changes(Revision(2), last, usize::MAX), Err(Error::Compacted { asked: 2, floor: last.0 }));
+    assert_eq!(hold.changes(Revision(2), last, usize::MAX), Err(Error::Compacted { asked: 2, compacted: last.0 }));
     // The tag of a backup's last revision needs all of its changes.
     assert_eq!(hold.changes(last, last, usize::MAX).unwrap().len(), 2);
 }

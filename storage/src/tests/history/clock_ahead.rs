@@ -13,12 +13,12 @@ fn open(machine: &Machine) -> Keyspace {
 }
 
 /// Writes, and compacts there. Returns the oldest retained revision once it has followed the clock.
-fn floor_after_compaction(keyspace: &Keyspace) -> i64 {
+fn oldest_retained_after_compaction(keyspace: &Keyspace) -> i64 {
     let revision = keyspace.put(put("a", "")).wait().unwrap().revision;
     keyspace.wait_swept(keyspace.compact(revision.0).wait().unwrap()).unwrap();
     let shared = &keyspace.inner.shared;
-    shared.wait_for_base(|head| (!head.retention_is_due(shared.clock.monotonic())).then_some(()));
-    keyspace.history().floor().0
+    shared.wait_for_db(|head| (!head.retention_is_due(shared.clock.monotonic())).then_some(()));
+    keyspace.history().oldest_retained().0
 }
 
 /// Writes the revisions 2, 3 and 4, which are then 70, 40 and 10 minutes old.
@@ -36,15 +36,15 @@ fn kept_history_expires_on_time_across_a_jump_ahead() {
         let keyspace = open(&machine);
         write_three(&machine, &keyspace);
         machine.clock.step(48 * HOUR);
-        assert_eq!(floor_after_compaction(&keyspace), 2);
+        assert_eq!(oldest_retained_after_compaction(&keyspace), 2);
 
         machine.clock.advance(10_000);
         machine.clock.step(-back_ms);
-        assert_eq!(floor_after_compaction(&keyspace), 2);
+        assert_eq!(oldest_retained_after_compaction(&keyspace), 2);
         machine.clock.advance(25 * MINUTE);
-        assert_eq!(floor_after_compaction(&keyspace), 3);
+        assert_eq!(oldest_retained_after_compaction(&keyspace), 3);
         machine.clock.advance(40 * MINUTE);
-        assert_eq!(floor_after_compaction(&keyspace), 6);
+        assert_eq!(oldest_retained_after_compaction(&keyspace), 6);
     }
 }
 
@@ -60,11 +60,11 @@ fn downtime_expires_kept_history_only_after_the_clock_has_had_time_to_be_correct
 
         let keyspace = open(&machine);
         machine.clock.advance(4 * MINUTE);
-        assert!(floor_after_compaction(&keyspace) <= 2);
+        assert!(oldest_retained_after_compaction(&keyspace) <= 2);
         assert!(keyspace.server().time_ago_ms(RETENTION) < EPOCH_MS + 60 * MINUTE, "young backups would be pruned");
         machine.clock.step(-back_ms);
         machine.clock.advance(MINUTE);
-        assert_eq!(floor_after_compaction(&keyspace), floor);
+        assert_eq!(oldest_retained_after_compaction(&keyspace), floor);
     }
 }
 
@@ -74,16 +74,16 @@ fn a_restart_just_after_a_jump_ahead_expires_no_young_history() {
     let first = open(&machine);
     write_three(&machine, &first);
     machine.clock.step(48 * HOUR);
-    assert_eq!(floor_after_compaction(&first), 2);
+    assert_eq!(oldest_retained_after_compaction(&first), 2);
     let machine = machine.after_power_cut(CrashStyle::Pages);
     drop(first);
 
     let keyspace = open(&machine);
     machine.clock.advance(4 * MINUTE);
-    assert_eq!(floor_after_compaction(&keyspace), 2);
+    assert_eq!(oldest_retained_after_compaction(&keyspace), 2);
     machine.clock.step(-48 * HOUR);
     machine.clock.advance(2 * MINUTE);
-    assert_eq!(floor_after_compaction(&keyspace), 2);
+    assert_eq!(oldest_retained_after_compaction(&keyspace), 2);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn a_wall_clock_that_only_runs_fast_expires_kept_history() {
         keyspace.put(put("a", "")).wait().unwrap();
         machine.clock.step(4000);
     }
-    assert_eq!(floor_after_compaction(&keyspace), 102);
+    assert_eq!(oldest_retained_after_compaction(&keyspace), 102);
 }
 
 #[test]

@@ -117,14 +117,14 @@ fn kept_history_expires_a_retention_after_the_correction_and_not_before() {
         let wrong = write(&machine, &keyspace, rng, 2);
         machine.clock.step(-step_ms);
 
-        let floor_after_compaction = || {
+        let oldest_retained_after_compaction = || {
             keyspace.put(put("a", "")).wait().unwrap();
             keyspace.wait_swept(keyspace.compact(keyspace.revision().0).wait().unwrap()).unwrap();
             keyspace.rest();
-            keyspace.history().floor()
+            keyspace.history().oldest_retained()
         };
-        assert!(floor_after_compaction() < wrong[0].1);
+        assert!(oldest_retained_after_compaction() < wrong[0].1);
         machine.clock.advance(70 * MINUTE);
-        assert!(floor_after_compaction() > wrong[1].1);
+        assert!(oldest_retained_after_compaction() > wrong[1].1);
     }
 }

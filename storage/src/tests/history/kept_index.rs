@@ -14,7 +14,7 @@ const LIVING: u64 = 20;
 
 fn open(machine: &Machine) -> Keyspace {
     let tuning = Tuning { sweep_rows: 100..=100, by_turns: true };
-    let options = Options { recent_bytes: 64 << 20, recent_changes: 100_000, cache_bytes: 0, tuning, ..small() };
+    let options = Options { memtable_bytes: 64 << 20, memtable_changes: 100_000, cache_bytes: 0, tuning, ..small() };
     Keyspace::open(&dir(), options, machine.environment()).unwrap()
 }
 
@@ -52,7 +52,7 @@ fn aged(deleted: u64, versions: u64) -> (Machine, Keyspace) {
 
 /// The rows in `index` and in `kept_index`.
 fn rows(keyspace: &Keyspace) -> (u64, u64) {
-    keyspace.inner.shared.view().sources.base.partition_rows()
+    keyspace.inner.shared.view().sources.db.partition_rows()
 }
 
 /// Every version that kept history shows.
@@ -92,9 +92,9 @@ fn a_call_about_the_present_reads_no_page_of_kept_history() {
             &|| drop(keyspace.put(put("job/05/x", "")).wait().unwrap()),
         ];
         calls.map(|call| {
-            let before = keyspace.inner.shared.base().bytes_read();
+            let before = keyspace.inner.shared.db().bytes_read();
             call();
-            keyspace.inner.shared.base().bytes_read() - before
+            keyspace.inner.shared.db().bytes_read() - before
         })
     };
 
@@ -134,7 +134,7 @@ fn an_older_file_is_converted_in_the_background_and_back_through_power_cuts() {
 #[test]
 fn a_transfer_has_the_bytes_of_a_file_without_the_table() {
     let chunks = |keyspace: &Keyspace| -> Vec<Vec<u8>> {
-        StatePieces::new(keyspace.inner.shared.view().sources.base).map(Result::unwrap).collect()
+        StatePieces::new(keyspace.inner.shared.view().sources.db).map(Result::unwrap).collect()
     };
     let (machine, keyspace) = aged(200, 20);
     let (sent, moved) = (chunks(&keyspace), rows(&keyspace));
@@ -146,9 +146,9 @@ fn a_transfer_has_the_bytes_of_a_file_without_the_table() {
 
     let received = Path::new("/received");
     transfer::receive(&disk_of(&machine), received, 1 << 20, sent.iter().map(Ok)).unwrap();
-    let base = db::Base::open(&disk_of(&machine), received, 1 << 20).unwrap();
-    while !base.sweep(base.reader().unwrap().applied().compacted, 100).unwrap().done {}
-    assert_eq!(base.reader().unwrap().partition_rows(), moved);
+    let db = db::Db::open(&disk_of(&machine), received, 1 << 20).unwrap();
+    while !db.sweep(db.reader().unwrap().applied().compacted, 100).unwrap().done {}
+    assert_eq!(db.reader().unwrap().partition_rows(), moved);
 }
 
 #[test]
@@ -177,9 +177,9 @@ fn a_flush_drops_no_version_before_the_older_ones_in_the_table() {
 
     keyspace.freeze();
     assert_eq!(keyspace.give_turn(), Some("flush"));
-    let base = keyspace.inner.shared.view().sources.base;
+    let db = keyspace.inner.shared.view().sources.db;
     for revision in (2..=21).map(Revision) {
-        assert_eq!(base.get(b"job/00", RevisionPair::last_of(revision)).unwrap().unwrap().0.main, revision);
+        assert_eq!(db.get(b"job/00", RevisionPair::last_of(revision)).unwrap().unwrap().0.main, revision);
     }
 }
 
@@ -226,7 +226,7 @@ fn a_compaction_of_many_deletions_has_the_memtable_flushed() {
 
         keyspace.look_after_files();
         keyspace.rest();
-        assert_eq!(keyspace.part_waits(), is_flushed);
+        assert_eq!(keyspace.memtable_awaits_flush(), is_flushed);
     }
 }
 
@@ -234,7 +234,7 @@ fn a_compaction_of_many_deletions_has_the_memtable_flushed() {
 mod slow {
     use super::*;
 
-    /// Each page is lost in turn, with and without a page of `history`.
+    /// Each page is lost in turn, with and without a page of `changes`.
     #[test]
     fn no_damaged_page_gives_a_wrong_version_or_brings_an_old_one_back() {
         let (sound, keyspace) = aged(200, 20);
@@ -306,7 +306,7 @@ fn a_salvage_without_the_wal_refuses_the_revisions_that_a_lost_compaction_has_sw
         settle(&keyspace);
         keyspace.compact(9).wait().unwrap();
         while keyspace.give_turn().is_some() {}
-        assert!(keyspace.inner.shared.view().sources.base.applied().compacted < Revision(9), "it is not flushed");
+        assert!(keyspace.inner.shared.view().sources.db.applied().compacted < Revision(9), "it is not flushed");
 
         let machine = machine.after_power_cut(CrashStyle::KeepAll);
         let wal = dir().join("segments");

@@ -43,7 +43,7 @@ impl PastModel {
         let range = KeyRange::single(key(name));
         let is_spared = self.belongs_to_deletion(name, revision);
         let busy = view.gaps(&range).filter(|gap| gap.is_busy && !(gap.keeps_deletions && is_spared));
-        let oldest_retained = busy.map(|gap| gap.begins).fold(view.floor(), Revision::max).0;
+        let oldest_retained = busy.map(|gap| gap.begins).fold(view.oldest_retained(), Revision::max).0;
         let oldest_retained = oldest_retained.max(self.gaps.get(name).copied().unwrap_or(0));
         revision >= oldest_retained || self.get(name, oldest_retained).is_some_and(|(seen, _)| seen == revision)
     }
@@ -56,8 +56,11 @@ impl PastModel {
     /// Returns the oldest retained revision.
     fn check(&self, keyspace: &Keyspace) -> i64 {
         let (view, compacted) = (keyspace.uneven_history(), keyspace.status().compacted.0);
-        assert!(view.even_floor().0 <= compacted.max(1) && keyspace.history().floor() == view.even_floor());
-        let oldest_retained = view.floor().0;
+        assert!(
+            view.oldest_retained_of_all().0 <= compacted.max(1)
+                && keyspace.history().oldest_retained() == view.oldest_retained_of_all()
+        );
+        let oldest_retained = view.oldest_retained().0;
         assert!(
             (self.retained.0..=self.retained.1.max(1)).contains(&oldest_retained),
             "{oldest_retained} is not within {:?}",
@@ -65,7 +68,7 @@ impl PastModel {
         );
         assert_eq!(
             view.check(Revision(oldest_retained - 1)),
-            Err(Error::Compacted { asked: oldest_retained - 1, floor: oldest_retained })
+            Err(Error::Compacted { asked: oldest_retained - 1, compacted: oldest_retained })
         );
         for at in oldest_retained..=view.current().0 {
             let kept = |name: &&str| self.get(name, at).filter(|(revision, _)| self.is_kept(&view, name, *revision));
@@ -81,8 +84,7 @@ impl PastModel {
                 "at {at}, oldest retained {oldest_retained}"
             );
             let ordinary = keyspace.range(&RangeRequest { at: At::Revision(at), ..RangeRequest::new(KeyRange::all()) });
-            let expected =
-                if at < compacted { Err(Error::Compacted { asked: at, floor: compacted }) } else { Ok(found) };
+            let expected = if at < compacted { Err(Error::Compacted { asked: at, compacted }) } else { Ok(found) };
             assert_eq!(ordinary.map(|reply| reply.kvs), expected);
         }
         let (mut listed, mut below) = (Vec::new(), Unbounded);
@@ -124,7 +126,7 @@ impl PastModel {
 struct Coverage {
     /// The compacted revisions that were kept at their ends.
     kept_revisions: i64,
-    /// The steps after which base had such things.
+    /// The steps after which the database file had such things.
     deltas: u64,
     kept_rows: u64,
     busy_gaps: u64,
@@ -144,13 +146,13 @@ struct KeptLife<'a> {
 
 fn open(machine: &Machine) -> Keyspace {
     let tuning = Tuning { sweep_rows: 3..=3, by_turns: true };
-    let options = Options { recent_bytes: 64 << 20, recent_changes: 100_000, tuning, ..small() };
+    let options = Options { memtable_bytes: 64 << 20, memtable_changes: 100_000, tuning, ..small() };
     Keyspace::open(&dir(), options, machine.environment()).unwrap()
 }
 
 /// Each stretch of the count equals a walk over its revisions, after every commit. Returns their number.
 fn check_stretches(keyspace: &Keyspace) -> u64 {
-    keyspace.inner.shared.base().check_tally()
+    keyspace.inner.shared.db().check_kept_size()
 }
 
 impl KeptLife<'_> {
@@ -184,7 +186,7 @@ impl KeptLife<'_> {
                 assert_eq!(self.keyspace.history().last_replaced(&range, &ToTheEnd), Ok(None));
             }
             68..70 => self.change_policy(),
-            70..71 if !self.keyspace.part_waits() => {
+            70..71 if !self.keyspace.memtable_awaits_flush() => {
                 drop(self.keyspace.defragment());
                 self.keyspace.rest();
             }
@@ -245,11 +247,11 @@ impl KeptLife<'_> {
         }
         let allowed = if self.policy.bytes_max.is_some() { self.keyspace.status().compacted.0 } else { self.aged(0) };
         self.model.retained.1 = self.model.retained.1.max(allowed);
-        let base = self.keyspace.inner.shared.view().sources.base;
-        self.seen.deltas += u64::from(base.compression().bytes.deltas.decoded > 0);
-        self.seen.kept_rows += u64::from(base.partition_rows().1 > 0);
-        self.seen.busy_gaps += u64::from(base.kept().is_some_and(|kept| kept.busy_gaps() > 0));
-        let gaps = base.kept().map(|kept| kept.gaps()).unwrap_or_default();
+        let db = self.keyspace.inner.shared.view().sources.db;
+        self.seen.deltas += u64::from(db.compression().bytes.deltas.decoded > 0);
+        self.seen.kept_rows += u64::from(db.partition_rows().1 > 0);
+        self.seen.busy_gaps += u64::from(db.kept().is_some_and(|kept| kept.busy_gaps() > 0));
+        let gaps = db.kept().map(|kept| kept.gaps()).unwrap_or_default();
         self.seen.gaps_without_deletions += u64::from(gaps.iter().any(|gap| gap.is_busy && !gap.keeps_deletions));
         check_stretches(&self.keyspace);
         self.model.retained.0 = self.model.check(&self.keyspace);
@@ -258,12 +260,12 @@ impl KeptLife<'_> {
     /// The count that was kept up to date equals a fresh one.
     fn check_count(&self) {
         let view = self.keyspace.inner.shared.view();
-        let Some(retained) = view.sources.base.kept().map(|kept| kept.oldest_retained_by_key(view.compacted)) else {
+        let Some(retained) = view.sources.db.kept().map(|kept| kept.oldest_retained_by_key(view.compacted)) else {
             return;
         };
         let behind = retained.of_all_keys.max(Revision::FIRST);
         let fresh =
-            (behind < view.compacted).then(|| view.sources.base.count_kept_history(&retained, behind, view.compacted));
+            (behind < view.compacted).then(|| view.sources.db.count_kept_history(&retained, behind, view.compacted));
         let counts = fresh.transpose().unwrap().into_iter().flat_map(|stretch| stretch.counts);
         assert_eq!(self.keyspace.space_use().history_bytes, counts.map(|count| count.bytes.total()).sum::<u64>());
     }

@@ -5,7 +5,7 @@ use super::*;
 /// Flushes only when it is told to, and runs one task per turn.
 fn open(machine: &Machine) -> Keyspace {
     let tuning = Tuning { sweep_rows: 100_000..=100_000, by_turns: true };
-    let options = Options { recent_bytes: 64 << 20, recent_changes: 100_000, tuning, ..small() };
+    let options = Options { memtable_bytes: 64 << 20, memtable_changes: 100_000, tuning, ..small() };
     Keyspace::open(&dir(), options, machine.environment()).unwrap()
 }
 
@@ -23,7 +23,7 @@ fn settle(keyspace: &Keyspace) -> Vec<&'static str> {
 }
 
 fn marks_stored(keyspace: &Keyspace) -> u64 {
-    keyspace.inner.shared.view().sources.base.marks_stored()
+    keyspace.inner.shared.view().sources.db.marks_stored()
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn an_idle_store_removes_a_backlog_of_marks_in_steps_and_keeps_the_dates_of_its_
         let restarted = open(&machine.after_power_cut(fs::sim::CrashStyle::Pages));
         restarted.verify().unwrap();
         let view = restarted.history();
-        let floor_second = view.floor().0.cast_unsigned() - 1;
-        assert_eq!(view.time_of(view.floor()), Ok(Some(EPOCH_MS + floor_second * 1000)));
+        let floor_second = view.oldest_retained().0.cast_unsigned() - 1;
+        assert_eq!(view.time_of(view.oldest_retained()), Ok(Some(EPOCH_MS + floor_second * 1000)));
     }
 }

@@ -112,7 +112,7 @@ fn a_listing_holds_its_revision_until_that_is_compacted() {
     keyspace.compact(compacted.0).wait().unwrap();
     keyspace.wait_swept(compacted).unwrap();
     let taken = late.take(&keyspace, 1000, &mut |_, _| panic!("nothing is taken"));
-    assert_eq!(taken, Err(Error::Compacted { asked: revision.0, floor: compacted.0 }));
+    assert_eq!(taken, Err(Error::Compacted { asked: revision.0, compacted: compacted.0 }));
     assert_eq!(late.entries().len(), expected.len());
     assert_eq!(take(&keyspace, &mut kept, 1000), expected, "one that is not released reads what it pins");
 }

@@ -22,9 +22,9 @@ fn name(number: usize) -> String {
     format!("key{number:05}")
 }
 
-/// Keys in base, of which some are changed or deleted in memory.
+/// Keys in the database file, of which some are changed or deleted in memory.
 fn filled() -> Keyspace {
-    let options = Options { recent_bytes: 64 << 20, recent_changes: 100_000, segment_bytes: 4 << 20, ..small() };
+    let options = Options { memtable_bytes: 64 << 20, memtable_changes: 100_000, segment_bytes: 4 << 20, ..small() };
     let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
     for first in (0..KEYS).step_by(100) {
         let pending: Vec<_> = (first..first + 100).map(|n| keyspace.put(put(&name(n), vec![1; n % 900]))).collect();

@@ -18,15 +18,15 @@ fn work_is_counted_when_it_is_done_and_not_when_it_is_replayed() {
     let told = keyspace.metrics();
     assert_eq!((told.puts, told.put_bytes, told.deletes, told.ranges, told.txns), (3, 27, 1, 2, 1));
     assert_eq!(told.written, [("/a/b/".to_owned(), Written { changes: 4, bytes: 33 })]);
-    assert_eq!((told.apply.total(), told.log_sync.total(), told.failed), (5, 5, 0));
-    assert!(told.log_bytes_written >= 5 * 512 && told.recent_active.changes == 4, "{told:?}");
+    assert_eq!((told.apply.total(), told.wal_sync.total(), told.failed), (5, 5, 0));
+    assert!(told.wal_bytes_written >= 5 * 512 && told.active_memtable.changes == 4, "{told:?}");
     drop(keyspace);
 
     let again = machine.open().unwrap();
     let told = again.metrics();
     assert_eq!(again.status().opened.frames_replayed, 5);
-    assert_eq!((told.puts, told.deletes, told.apply.total(), told.log_sync.total()), (0, 0, 0, 0));
-    assert_eq!((told.written.len(), told.recent_active.changes), (0, 4));
+    assert_eq!((told.puts, told.deletes, told.apply.total(), told.wal_sync.total()), (0, 0, 0, 0));
+    assert_eq!((told.written.len(), told.active_memtable.changes), (0, 4));
 }
 
 #[test]
@@ -105,8 +105,8 @@ fn flushes_and_sweeps_tell_what_they_did() {
 #[test]
 fn commands_that_find_no_space_in_the_log_have_failed() {
     let machine = Machine::new(4);
-    // Nothing is flushed before the log's first segment is full.
-    let options = Options { recent_bytes: 16 << 20, recent_changes: 100_000, ..small() };
+    // Nothing is flushed before the WAL's first segment is full.
+    let options = Options { memtable_bytes: 16 << 20, memtable_changes: 100_000, ..small() };
     let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
     machine.disk.set_capacity(0);
     // A put would be refused before it is queued; a command that frees space is not.

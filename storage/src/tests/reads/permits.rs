@@ -35,7 +35,7 @@ trait Read: Fn(&Sparing) -> Result<(), Error> {}
 
 impl<F: Fn(&Sparing) -> Result<(), Error>> Read for F {}
 
-/// Keys of 20 bytes with values of 1000, in base.
+/// Keys of 20 bytes with values of 1000, in the database file.
 fn filled(keys: usize) -> Keyspace {
     let keyspace = Machine::new(1).open().unwrap();
     for first in (0..keys).step_by(500) {

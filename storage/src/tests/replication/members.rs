@@ -3,7 +3,7 @@
 use super::*;
 use crate::fs::sim::{CrashStyle, Fault, FaultKind, Prng};
 use crate::wal::frame::{FrameBuffer, FrameHeader};
-use crate::wal::{AppendError, Colleagues, Log, ReadIndex, Standing, StoredFrame};
+use crate::wal::{AppendError, Colleagues, ReadIndex, Standing, StoredFrame, Wal};
 
 #[derive(Default)]
 struct Agreement {
@@ -29,10 +29,10 @@ impl std::fmt::Debug for SharedLog {
 
 impl SharedLog {
     fn commit(&self, mut frame: FrameBuffer) {
-        let mut log = self.0.lock().unwrap();
-        frame.stamp(LogId(1), Position(log.before + log.frames.len() as u64 + 1));
-        log.frames.push(frame.into_bytes());
-        log.wakes.iter().for_each(|wake| wake());
+        let mut wal = self.0.lock().unwrap();
+        frame.stamp(WalId(1), Position(wal.before + wal.frames.len() as u64 + 1));
+        wal.frames.push(frame.into_bytes());
+        wal.wakes.iter().for_each(|wake| wake());
     }
 
     pub(crate) fn elect(&self, leader: u64) {
@@ -93,9 +93,9 @@ impl Colleagues for SharedLog {
     }
 }
 
-impl Log for SharedLog {
-    fn id(&self) -> LogId {
-        LogId(1)
+impl Wal for SharedLog {
+    fn id(&self) -> WalId {
+        WalId(1)
     }
     fn first(&self) -> Position {
         Position(self.0.lock().unwrap().before + 1)
@@ -134,11 +134,11 @@ impl Log for SharedLog {
 
 /// Three members with one clock; the first leads.
 fn three() -> (SharedLog, [Machine; 3], [Keyspace; 3]) {
-    let (log, clock) = (SharedLog::default(), Arc::<TestClock>::default());
+    let (wal, clock) = (SharedLog::default(), Arc::<TestClock>::default());
     let machines = [100, 200, 300].map(|seed| Machine { clock: clock.clone(), ..Machine::new(seed) });
-    let members = [0, 1, 2].map(|number| log.start(&machines[number], number as u64 + 1));
-    log.elect(1);
-    (log, machines, members)
+    let members = [0, 1, 2].map(|number| wal.start(&machines[number], number as u64 + 1));
+    wal.elect(1);
+    (wal, machines, members)
 }
 
 fn version(keyspace: &Keyspace, name: &str) -> i64 {
@@ -148,7 +148,7 @@ fn version(keyspace: &Keyspace, name: &str) -> i64 {
 
 #[test]
 fn of_three_swaps_at_once_one_wins_through_flushes_restarts_and_elections() {
-    let ((log, mut machines, mut members), mut random) = (three(), Prng::new(1));
+    let ((wal, mut machines, mut members), mut random) = (three(), Prng::new(1));
     for round in 0..200 {
         let unchanged = Compare {
             range: KeyRange::single(key("a")),
@@ -161,11 +161,11 @@ fn of_three_swaps_at_once_one_wins_through_flushes_restarts_and_elections() {
         let one = random.below(3) as usize;
         match random.below(12) {
             0 => members[one].flush().unwrap(),
-            1 => log.elect(one as u64 + 1),
+            1 => wal.elect(one as u64 + 1),
             2 => drop(members[one].compact(round + 2).wait().unwrap()),
             3 => {
                 machines[one] = machines[one].after_power_cut(CrashStyle::Sectors);
-                members[one] = log.start(&machines[one], 0);
+                members[one] = wal.start(&machines[one], 0);
             }
             _ => {}
         }
@@ -181,38 +181,38 @@ fn count(member: &Keyspace) -> i64 {
 /// The second member, after the leader has ended between two stages of an expiry.
 fn with_half_expired_lease() -> (SharedLog, [Machine; 3], Keyspace, LeaseId) {
     const KEYS: i64 = 100;
-    let (log, machines, [first, second, _]) = three();
+    let (wal, machines, [first, second, _]) = three();
     drop(first);
     let directory = lock(&machines[0]).unwrap().deletion_bytes(4 << 10);
-    log.0.lock().unwrap().starts += 1;
-    let first = directory.open(Box::new(log.clone())).unwrap();
+    wal.0.lock().unwrap().starts += 1;
+    let first = directory.open(Box::new(wal.clone())).unwrap();
     let lease = first.lease_grant(None, 10).wait().unwrap().id;
     let puts = (0..KEYS).map(|number| Op::Put(put(&format!("{number:03}"), "").with_lease(lease)));
     first.txn(Txn { success: puts.collect(), ..Txn::default() }).wait().unwrap();
 
     // The mark and one stage get through.
-    let mut proposal = log.intercept(|| {
+    let mut proposal = wal.intercept(|| {
         machines[0].clock.advance(11_000);
         first.poke();
     });
     for _ in 0..2 {
-        proposal = log.intercept(|| log.commit(FrameBuffer::from_stamped(&proposal).unwrap()));
+        proposal = wal.intercept(|| wal.commit(FrameBuffer::from_stamped(&proposal).unwrap()));
     }
     drop(first);
     second.barrier().unwrap();
     assert!((1..KEYS).contains(&count(&second)));
-    (log, machines, second, lease)
+    (wal, machines, second, lease)
 }
 
 #[test]
 fn a_lease_that_has_lost_keys_is_renewed_by_no_later_leader() {
-    let (log, machines, second, lease) = with_half_expired_lease();
+    let (wal, machines, second, lease) = with_half_expired_lease();
     let left = count(&second);
 
     // The next leader knows the mark only from its database file.
     second.close().unwrap();
-    let second = log.start(&machines[1], 2);
-    log.elect(2);
+    let second = wal.start(&machines[1], 2);
+    wal.elect(2);
     assert_eq!(second.lease_keep_alive(lease).wait(), Ok(None));
     assert_eq!(second.renew_lease_unconfirmed(lease), None);
 
@@ -234,20 +234,20 @@ fn renew_after_restore(mut snapshot: SnapshotStream, lease: LeaseId) -> Option<i
 
     // `lock` would open it as a single node, which could expire the lease before the member sees it.
     let (mut directory, _) = MemberDirectory::lock_filled(&dir(), small(), &machine.environment()).unwrap();
-    let log = SharedLog::default();
-    log.0.lock().unwrap().before = directory.flushed().unwrap().unwrap().0;
+    let wal = SharedLog::default();
+    wal.0.lock().unwrap().before = directory.flushed().unwrap().unwrap().0;
     directory.become_member(1, MemberId(1)).unwrap();
     drop(directory);
 
-    let member = log.start(&machine, 1);
-    log.elect(1);
+    let member = wal.start(&machine, 1);
+    wal.elect(1);
     member.barrier().unwrap();
     member.lease_keep_alive(lease).wait().unwrap()
 }
 
 #[test]
 fn a_lease_that_has_lost_keys_is_not_renewed_after_a_restore() {
-    let (_log, _machines, second, lease) = with_half_expired_lease();
+    let (_wal, _machines, second, lease) = with_half_expired_lease();
     assert_eq!(renew_after_restore(second.snapshot().without_hash(), lease), None);
 }
 
@@ -255,7 +255,7 @@ fn a_lease_that_has_lost_keys_is_not_renewed_after_a_restore() {
 /// would keep the remaining keys for ever.
 #[test]
 fn a_lease_that_has_lost_keys_has_its_whole_ttl_in_the_rows_of_etcd() {
-    let (_log, _machines, second, lease) = with_half_expired_lease();
+    let (_wal, _machines, second, lease) = with_half_expired_lease();
     let mut snapshot = second.snapshot();
     let chunks: Vec<Bytes> = std::iter::from_fn(|| snapshot.next_piece().unwrap()).collect();
 
@@ -274,14 +274,14 @@ fn a_lease_that_has_lost_keys_has_its_whole_ttl_in_the_rows_of_etcd() {
 
 #[test]
 fn only_the_leader_keeps_time_and_a_restart_of_another_changes_nothing() {
-    let (log, machines, [leader, follower, _]) = three();
+    let (wal, machines, [leader, follower, _]) = three();
     let id = follower.lease_grant(None, 3).wait().unwrap().id;
     follower.put(Put { lease: PutLease::Attach(id), ..put("leased", "") }).wait().unwrap();
     for _ in 0..3 {
         assert_eq!(leader.lease_keep_alive(id).wait(), Ok(Some(3)));
         assert_eq!(follower.lease_keep_alive(id).wait(), Err(Error::OutcomeUnknown));
         machines[0].clock.advance(2900);
-        let restarted = log.start(&machines[2].after_power_cut(CrashStyle::KeepNone), 0);
+        let restarted = wal.start(&machines[2].after_power_cut(CrashStyle::KeepNone), 0);
         [&follower, &restarted, &leader].iter().for_each(|member| drop(member.put(put("other", "")).wait().unwrap()));
         assert_eq!(version(&follower, "leased"), 1);
     }
@@ -291,14 +291,14 @@ fn only_the_leader_keeps_time_and_a_restart_of_another_changes_nothing() {
 
 #[test]
 fn a_new_leader_keeps_a_lease_for_the_grace_period_even_if_it_renews_it() {
-    let log = SharedLog::default();
-    log.0.lock().unwrap().lease_grace = Duration::from_secs(2);
+    let wal = SharedLog::default();
+    wal.0.lock().unwrap().lease_grace = Duration::from_secs(2);
     let machine = Machine::new(1);
-    let member = log.start(&machine, 1);
-    log.elect(2);
+    let member = wal.start(&machine, 1);
+    wal.elect(2);
     let [idle, renewed] = [(); 2].map(|()| member.lease_grant(None, 3).wait().unwrap().id);
 
-    log.elect(1);
+    wal.elect(1);
     assert_eq!(member.lease_keep_alive(renewed).wait(), Ok(Some(3)));
     assert_eq!(member.lease_time_to_live(idle, false).unwrap().unwrap().ttl, 3);
     let later = member.lease_grant(None, 3).wait().unwrap().id;
@@ -314,40 +314,40 @@ fn a_new_leader_keeps_a_lease_for_the_grace_period_even_if_it_renews_it() {
 
 #[test]
 fn a_new_term_voids_the_expiry_that_the_last_leader_proposed() {
-    let (log, machines, [old, new, _]) = three();
+    let (wal, machines, [old, new, _]) = three();
     let id = old.lease_grant(None, 3).wait().unwrap().id;
-    let expiry = log.intercept(|| {
+    let expiry = wal.intercept(|| {
         machines[0].clock.advance(4000);
         old.poke();
     });
     // The old leader must not propose it again before the term's frame is in the log.
     drop(old);
-    log.elect(2);
-    log.propose(expiry);
+    wal.elect(2);
+    wal.propose(expiry);
     assert_eq!(new.lease_keep_alive(id).wait(), Ok(Some(3)));
 }
 
 #[test]
 fn a_late_frame_of_a_dead_process_counts_only_before_the_first_of_its_successor() {
     for early in [true, false] {
-        let (log, machines, [dead, ..]) = three();
-        let late = log.intercept(|| drop(dead.put(put("late", ""))));
+        let (wal, machines, [dead, ..]) = three();
+        let late = wal.intercept(|| drop(dead.put(put("late", ""))));
         drop(dead);
-        let successor = log.start(&machines[0].after_power_cut(CrashStyle::KeepNone), 0);
+        let successor = wal.start(&machines[0].after_power_cut(CrashStyle::KeepNone), 0);
         if early {
-            log.propose(late.clone());
+            wal.propose(late.clone());
         }
         successor.put(put("new", "")).wait().unwrap();
-        log.propose(late);
+        wal.propose(late);
         assert_eq!([version(&successor, "late"), version(&successor, "new")], [i64::from(early), 1]);
     }
 }
 
 #[test]
 fn a_member_that_got_the_state_skips_repeated_frames_and_refuses_a_state_with_a_chunk_missing() {
-    let (log, _, [sender, ..]) = three();
-    let frame = log.intercept(|| drop(sender.put(put("once", vec![7; 20_000]))));
-    log.propose(frame.clone());
+    let (wal, _, [sender, ..]) = three();
+    let frame = wal.intercept(|| drop(sender.put(put("once", vec![7; 20_000]))));
+    wal.propose(frame.clone());
     let chunks: Vec<_> = sender.state_pieces(Position(3)).unwrap().collect();
     let machine = Machine::new(400);
     let mut directory = lock(&machine).unwrap();
@@ -358,8 +358,8 @@ fn a_member_that_got_the_state_skips_repeated_frames_and_refuses_a_state_with_a_
     }
     directory.receive(chunks.into_iter(), |_| Ok(())).unwrap();
     directory.become_member(1, MemberId(4)).unwrap();
-    let receiver = directory.open(Box::new(log.clone())).unwrap();
-    log.propose(frame);
+    let receiver = directory.open(Box::new(wal.clone())).unwrap();
+    wal.propose(frame);
     receiver.put(put("new", "")).wait().unwrap();
     assert_eq!([version(&receiver, "once"), version(&sender, "new")], [1, 1]);
     receiver.verify().unwrap();
@@ -369,20 +369,20 @@ fn a_member_that_got_the_state_skips_repeated_frames_and_refuses_a_state_with_a_
 fn a_power_cut_at_any_step_from_single_to_member_and_back_loses_nothing() {
     let original = Machine::new(1);
     original.open().unwrap().put(put("a", "")).wait().unwrap();
-    let log = SharedLog(Arc::new(Mutex::new(Agreement { before: 1, ..Agreement::default() })));
-    log.elect(9);
+    let wal = SharedLog(Arc::new(Mutex::new(Agreement { before: 1, ..Agreement::default() })));
+    wal.elect(9);
     for step in 1.. {
         let machine = original.after_power_cut(CrashStyle::KeepAll);
         machine.disk.inject(Fault::new(FaultKind::Freeze, step));
         let converted = lock(&machine).and_then(|mut directory| {
             directory.open_records()?;
             directory.become_member(1, MemberId(1))?;
-            directory.become_single(Box::new(log.clone()))
+            directory.become_single(Box::new(wal.clone()))
         });
         let after = machine.after_power_cut(CrashStyle::Sectors);
         if MemberDirectory::exists(&dir(), &after.environment()).unwrap() {
             assert!(after.open().unwrap_err().to_string().contains("member of a cluster"));
-            lock(&after).unwrap().become_single(Box::new(log.clone())).unwrap();
+            lock(&after).unwrap().become_single(Box::new(wal.clone())).unwrap();
         }
         assert_eq!(after.open().unwrap().put(put("a", "")).wait().unwrap().revision, Revision(3), "step {step}");
         if converted.is_ok() && !machine.disk.is_frozen() {
@@ -393,69 +393,69 @@ fn a_power_cut_at_any_step_from_single_to_member_and_back_loses_nothing() {
 
 #[test]
 fn late_writes_of_callers_that_are_gone_never_apply_and_the_others_do() {
-    let (log, machines, [member, other, _]) = three();
+    let (wal, machines, [member, other, _]) = three();
     let mut in_frame = None;
-    let late = log.intercept(|| in_frame = Some(member.put(put("in frame", ""))));
+    let late = wal.intercept(|| in_frame = Some(member.put(put("in frame", ""))));
     let queued = member.put(put("queued", ""));
     let patient = member.put(put("patient", ""));
     drop((in_frame, queued));
     machines[0].clock.advance(20_000);
     member.poke();
     patient.wait().unwrap();
-    log.propose(late);
+    wal.propose(late);
     assert_eq!(["in frame", "queued", "patient"].map(|name| version(&other, name)), [0, 0, 1]);
 }
 
 #[test]
 fn a_frame_that_overtakes_its_fence_applies_once() {
-    let (log, machines, [member, other, _]) = three();
+    let (wal, machines, [member, other, _]) = three();
     let mut outcome = None;
-    let frame = log.intercept(|| outcome = Some(member.put(put("first", ""))));
-    let fence = log.intercept(|| {
+    let frame = wal.intercept(|| outcome = Some(member.put(put("first", ""))));
+    let fence = wal.intercept(|| {
         drop(outcome);
         machines[0].clock.advance(2000);
         member.poke();
     });
-    log.propose(frame.clone());
+    wal.propose(frame.clone());
     member.put(put("second", "")).wait().unwrap();
-    log.propose(fence);
-    log.propose(frame);
+    wal.propose(fence);
+    wal.propose(frame);
     member.put(put("second", "")).wait().unwrap();
     assert_eq!([version(&other, "first"), version(&other, "second")], [1, 2]);
 }
 
 #[test]
 fn the_commands_of_a_void_frame_are_decided_again() {
-    let (log, _, [member, other, _]) = three();
+    let (wal, _, [member, other, _]) = three();
     let absent =
         Compare { range: KeyRange::single(key("a")), result: CompareResult::Equal, target: CompareTarget::Version(0) };
     let create = Txn { compares: vec![absent], success: vec![Op::Put(put("a", ""))], failure: Vec::new() };
     let mut outcome = None;
-    log.intercept(|| outcome = Some(member.txn(create)));
+    wal.intercept(|| outcome = Some(member.txn(create)));
     other.put(put("a", "")).wait().unwrap();
     // A frame that this member wrote before its directory went back.
     let header = FrameHeader { member: MemberId(1), generation: 1 << 40, ..FrameHeader::of_term(0) };
-    log.commit(FrameBuffer::new(&header));
+    wal.commit(FrameBuffer::new(&header));
     assert!(!outcome.unwrap().wait().unwrap().succeeded);
     assert_eq!(version(&other, "a"), 1);
 }
 
 #[test]
 fn frames_of_another_history_end_no_member_and_raise_doubt() {
-    let (log, _, members) = three();
-    let applied = Position(log.end().0 - 1);
+    let (wal, _, members) = three();
+    let applied = Position(wal.end().0 - 1);
     let odd = FrameHeader { member: MemberId(9), applied, applied_digest: Digest([9; 16]), ..FrameHeader::of_term(1) };
-    log.commit(FrameBuffer::new(&odd));
-    log.commit(FrameBuffer::new(&FrameHeader { number: 7, ..odd }));
+    wal.commit(FrameBuffer::new(&odd));
+    wal.commit(FrameBuffer::new(&FrameHeader { number: 7, ..odd }));
     for member in &members {
-        member.other_history_seen().wait().unwrap();
+        member.divergence_seen().wait().unwrap();
         member.put(put("a", "")).wait().unwrap();
     }
 }
 
 #[test]
 fn fingerprints_agree_after_a_restart_and_show_keys_leases_and_users() {
-    let (log, machines, [first, ..]) = three();
+    let (wal, machines, [first, ..]) = three();
     let now = |member: &Keyspace| {
         member.barrier().unwrap();
         member.fingerprint(member.status().applied).unwrap()
@@ -472,14 +472,14 @@ fn fingerprints_agree_after_a_restart_and_show_keys_leases_and_users() {
     let filled = now(&first);
     assert!(filled.leases != empty.leases && filled.access != empty.access);
     first.flush().unwrap();
-    let restarted = log.start(&machines[0].after_power_cut(CrashStyle::KeepNone), 0);
+    let restarted = wal.start(&machines[0].after_power_cut(CrashStyle::KeepNone), 0);
     assert_eq!(now(&restarted), filled);
     assert_eq!(restarted.fingerprint(begun), None);
 }
 
 #[test]
 fn samples_cover_all_keys_in_bounded_steps_whether_they_are_flushed_or_not() {
-    let (_log, _, [flushed, unflushed, _]) = three();
+    let (_wal, _, [flushed, unflushed, _]) = three();
     let puts: Vec<_> = (0..300).map(|number| flushed.put(put(&format!("{number:03}"), "old"))).collect();
     let before = puts.into_iter().map(|put| put.wait().unwrap().revision).max().unwrap();
     let after = flushed.put(put("299", "new")).wait().unwrap().revision;

@@ -3,5 +3,5 @@
 use super::*;
 
 pub(super) mod members;
-mod simulated_log;
+mod simulated_wal;
 mod volumes;

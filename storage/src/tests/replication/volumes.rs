@@ -10,14 +10,14 @@ const LARGE_VOLUME: u64 = 1024 * MIB;
 const VALUE_BYTES: usize = 100_000;
 
 fn three_on(volumes: [u64; 3], quota_bytes: Option<u64>) -> [Keyspace; 3] {
-    let log = SharedLog::default();
+    let wal = SharedLog::default();
     let options = Options { quota_bytes, ..Options::for_volume(SMALL_VOLUME) };
     let members = [1, 2, 3].map(|id| {
         let machine = Machine::new(100 * id);
         machine.disk.set_capacity(volumes[id as usize - 1]);
-        log.start_with(&machine, id, options.clone())
+        wal.start_with(&machine, id, options.clone())
     });
-    log.elect(1);
+    wal.elect(1);
     members
 }
 

@@ -3,13 +3,13 @@
 use super::*;
 use crate::fs::sim::CrashStyle;
 
-/// Keys with a value of 4 KiB each, in base.
+/// Keys with a value of 4 KiB each, in the database file.
 const KEYS: usize = 200;
 const VALUE: usize = 4096;
 
-/// With these limits no flush begins by itself, and a flush copies all values to base.
+/// With these limits no flush begins by itself, and a flush copies all values to the database file.
 fn opened(machine: &Machine) -> Keyspace {
-    let options = Options { recent_bytes: 8 << 20, recent_changes: 10_000, segment_bytes: 4 << 20, ..small() };
+    let options = Options { memtable_bytes: 8 << 20, memtable_changes: 10_000, segment_bytes: 4 << 20, ..small() };
     Keyspace::open(&dir(), options, machine.environment()).unwrap()
 }
 
@@ -45,7 +45,7 @@ fn read_by_the_next_start(machine: &Machine, frames: u64) -> u64 {
     let report = keyspace.status().opened;
     assert_eq!(report.frames_replayed, frames);
     // The count would show a read of the values.
-    let counted = || keyspace.inner.shared.base().bytes_read();
+    let counted = || keyspace.inner.shared.db().bytes_read();
     let before = counted();
     keyspace.range(&RangeRequest { at: At::Revision(KEYS as i64), ..RangeRequest::new(KeyRange::all()) }).unwrap();
     assert!(counted() - before > (KEYS * VALUE / 2) as u64, "{} bytes", counted() - before);

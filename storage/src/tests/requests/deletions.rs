@@ -7,7 +7,7 @@ use crate::tests::replication::members::SharedLog;
 /// The weight of a tombstone with a key of `fill`, and of one with a lease.
 const KEY_BYTES: usize = 288 + 7;
 const LEASED_KEY_BYTES: usize = KEY_BYTES + 96 + 7;
-/// The keys without a lease that fit. They weigh several times as much as `recent` holds.
+/// The keys without a lease that fit. They weigh several times as much as `memtables` holds.
 const FIT: usize = 1000;
 const LIMIT: usize = FIT * KEY_BYTES;
 
@@ -65,8 +65,8 @@ fn revisions_of(stream: &WatchStream, events: usize) -> Vec<Revision> {
 }
 
 fn assert_within_limit(keyspace: &Keyspace) {
-    let weight = keyspace.inner.shared.view().sources.recent_weight();
-    assert!(weight <= LIMIT + small().recent_bytes, "{weight} bytes are in memory");
+    let weight = keyspace.inner.shared.view().sources.memtable_weight();
+    assert!(weight <= LIMIT + small().memtable_bytes, "{weight} bytes are in memory");
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn deletions_that_are_queued_together_take_turns_with_flushes() {
     fill(&keyspace, "a", 4 * FIT, None);
 
     keyspace.inner.shared.queue.hold(true);
-    let deletions = [1, 2, 3, 4].map(|part| keyspace.delete_range(between(0, part * FIT)));
+    let deletions = [1, 2, 3, 4].map(|memtable| keyspace.delete_range(between(0, memtable * FIT)));
     let last = keyspace.put(put("a/", "stays"));
     keyspace.inner.shared.queue.hold(false);
 
@@ -203,19 +203,19 @@ fn a_lease_that_has_lost_keys_is_not_renewed_after_a_power_cut() {
 
 #[test]
 fn a_member_flushes_between_the_deletions_of_another_when_it_follows_and_when_it_replays() {
-    let log = SharedLog::default();
+    let wal = SharedLog::default();
     let start = |id: u64, limit: usize| {
         let mut directory = MemberDirectory::lock(&dir(), small(), &Machine::new(id).environment()).unwrap();
         directory.become_member(1, MemberId(id)).unwrap();
-        directory.deletion_bytes(limit).open(Box::new(log.clone())).unwrap()
+        directory.deletion_bytes(limit).open(Box::new(wal.clone())).unwrap()
     };
-    let leader = log.start_with(&Machine::new(1), 1, Options { recent_bytes: 64 << 20, ..small() });
+    let leader = wal.start_with(&Machine::new(1), 1, Options { memtable_bytes: 64 << 20, ..small() });
     let follower = start(2, LIMIT);
-    log.elect(1);
+    wal.elect(1);
     fill(&leader, "a", 4 * FIT, None);
 
-    for part in 1..=4 {
-        leader.delete_range(between(0, part * FIT)).wait().unwrap();
+    for memtable in 1..=4 {
+        leader.delete_range(between(0, memtable * FIT)).wait().unwrap();
     }
 
     for member in [follower, start(3, LIMIT)] {
@@ -228,7 +228,7 @@ fn a_member_flushes_between_the_deletions_of_another_when_it_follows_and_when_it
 #[test]
 fn every_watch_gets_its_events_of_a_mass_deletion() {
     const KEYS: usize = 60_000;
-    let options = Options { recent_bytes: 64 << 20, recent_changes: 400_000, ..small() };
+    let options = Options { memtable_bytes: 64 << 20, memtable_changes: 400_000, ..small() };
     let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
     fill(&keyspace, "a", KEYS, None);
     let last = name("a", KEYS - 1);

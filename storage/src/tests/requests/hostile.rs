@@ -41,7 +41,7 @@ fn a_transaction_as_deep_as_is_allowed_is_replayed_on_a_small_stack() {
 }
 
 #[test]
-fn frames_that_change_nothing_reach_base_and_leave_the_log() {
+fn frames_that_change_nothing_reach_db_and_leave_the_log() {
     let machine = Machine::new(1);
     let keyspace = machine.open().unwrap();
     let compares = vec![Compare {
@@ -63,8 +63,8 @@ fn frames_that_change_nothing_reach_base_and_leave_the_log() {
 fn limits_that_make_no_sense_do_no_harm() {
     let machine = Machine::new(1);
     let options = Options {
-        recent_bytes: 0,
-        recent_changes: 0,
+        memtable_bytes: 0,
+        memtable_changes: 0,
         segment_bytes: 0,
         queue_commands: 0,
         queue_bytes: 64 << 20,

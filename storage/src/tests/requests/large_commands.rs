@@ -7,10 +7,10 @@ use crate::tests::gate::Gate;
 
 const LARGE: usize = 5 << 20;
 
-/// Nothing is flushed, so the log alone has both keys.
+/// Nothing is flushed, so the WAL alone has both keys.
 fn with_a_large_value() -> Machine {
     let machine = Machine::new(1);
-    let options = Options { segment_bytes: 8 << 20, recent_bytes: 64 << 20, ..small() };
+    let options = Options { segment_bytes: 8 << 20, memtable_bytes: 64 << 20, ..small() };
     let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
     keyspace.put(put("small", "one")).wait().unwrap();
     let refused = keyspace.put(put("large", vec![7; LARGE])).wait();
@@ -42,7 +42,7 @@ fn a_large_frame_without_its_first_sector_is_a_torn_tail() {
 fn a_lease_expires_while_large_commands_queue() {
     let machine = Machine::new(1);
     let gate = Gate::default();
-    let options = Options { segment_bytes: 8 << 20, recent_bytes: 64 << 20, ..small() };
+    let options = Options { segment_bytes: 8 << 20, memtable_bytes: 64 << 20, ..small() };
     let keyspace = Keyspace::open(&dir(), options, gate.environment(&machine)).unwrap();
     let lease = keyspace.lease_grant(None, 3).wait().unwrap().id;
     keyspace.put(Put { lease: PutLease::Attach(lease), ..put("lock", "held") }).wait().unwrap();
@@ -64,7 +64,7 @@ fn a_lease_expires_while_large_commands_queue() {
 #[test]
 fn with_checkpoints_a_renewal_passes_the_large_commands_that_queue() {
     for has_checkpoints in [false, true] {
-        let options = Options { segment_bytes: 8 << 20, recent_bytes: 64 << 20, ..small() };
+        let options = Options { segment_bytes: 8 << 20, memtable_bytes: 64 << 20, ..small() };
         let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
         if has_checkpoints {
             keyspace.enable_lease_checkpoints();
@@ -92,7 +92,7 @@ fn with_checkpoints_a_renewal_passes_the_large_commands_that_queue() {
 
 #[test]
 fn kept_values_count_against_the_frame_and_the_transaction() {
-    let options = Options { segment_bytes: 8 << 20, recent_bytes: 64 << 20, ..small() };
+    let options = Options { segment_bytes: 8 << 20, memtable_bytes: 64 << 20, ..small() };
     let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
     keyspace.put(put("a", vec![7; 1 << 20])).wait().unwrap();
     let keep = || Put { value: PutValue::Keep, ..put("a", "") };

@@ -1,20 +1,20 @@
 //! Callers that do what they should not: they are told, and harm nobody.
 
 use super::*;
-use crate::mvcc::read::tally::RangeCounts;
-use crate::wal::MemoryLog;
+use crate::mvcc::read::range_count::RangeCounts;
+use crate::wal::MemoryWal;
 
 #[test]
 fn a_log_that_is_not_the_directorys_own_is_refused() {
     let machine = Machine::new(1);
-    let open = |log: &MemoryLog| Keyspace::open_with_log(&dir(), small(), machine.environment(), Box::new(log.clone()));
-    let own = MemoryLog::new(LogId(7));
+    let open = |wal: &MemoryWal| Keyspace::open_with_wal(&dir(), small(), machine.environment(), Box::new(wal.clone()));
+    let own = MemoryWal::new(WalId(7));
     let keyspace = open(&own).unwrap();
     keyspace.put(put("a", "1")).wait().unwrap();
     drop(keyspace);
-    // Base is still empty, so that nothing but the name tells that this log continues something else.
-    match open(&MemoryLog::new(LogId(8))) {
-        Err(Error::LogMismatch { .. }) => {}
+    // The database file is still empty, so that nothing but the name tells that this WAL continues something else.
+    match open(&MemoryWal::new(WalId(8))) {
+        Err(Error::WalMismatch { .. }) => {}
         other => panic!("{other:?}"),
     }
     assert_eq!(get(&open(&own).unwrap(), "a").unwrap().value, "1");

@@ -1,5 +1,5 @@
-//! What happens while a frame is on its way to the log: renewals and expiries that cross, answers that are lost, flushes
-//! that overlap.
+//! What happens while a frame is on its way to the WAL: renewals and expiries that cross, answers that are lost,
+//! flushes that overlap.
 
 use std::sync::atomic::AtomicUsize;
 use std::time::Instant;
@@ -9,59 +9,59 @@ use crate::engine::lease_clock::KeepAlive;
 use crate::tests::gate::within;
 use crate::tests::space::full_disk::await_that;
 use crate::wal::frame::FrameBuffer;
-use crate::wal::{AppendError, Log, MemoryLog, StoredFrame, Trick};
+use crate::wal::{AppendError, MemoryWal, StoredFrame, Trick, Wal};
 
-/// A log whose appends can be held up, and are counted.
+/// A WAL whose appends can be held up, and are counted.
 #[derive(Debug)]
-struct SlowLog {
-    log: MemoryLog,
+struct SlowWal {
+    wal: MemoryWal,
     hold: Arc<Mutex<()>>,
     appends: Arc<AtomicUsize>,
 }
 
-impl Log for SlowLog {
-    fn id(&self) -> LogId {
-        self.log.id()
+impl Wal for SlowWal {
+    fn id(&self) -> WalId {
+        self.wal.id()
     }
     fn first(&self) -> Position {
-        self.log.first()
+        self.wal.first()
     }
     fn digest_near(&self, position: Position) -> Option<(Position, Digest)> {
-        self.log.digest_near(position)
+        self.wal.digest_near(position)
     }
     fn end(&self) -> Position {
-        self.log.end()
+        self.wal.end()
     }
     fn append(&mut self, frame: &mut FrameBuffer, digest: Digest) -> Result<Position, AppendError> {
         self.appends.fetch_add(1, Ordering::SeqCst);
         drop(self.hold.lock().unwrap());
-        self.log.append(frame, digest)
+        self.wal.append(frame, digest)
     }
     fn read(&mut self, from: Position, max_bytes: usize) -> Result<Vec<StoredFrame>, Error> {
-        self.log.read(from, max_bytes)
+        self.wal.read(from, max_bytes)
     }
     fn trim(&mut self, below: Position) -> Result<bool, Error> {
-        self.log.trim(below)
+        self.wal.trim(below)
     }
     fn size_bytes(&self) -> u64 {
-        self.log.size_bytes()
+        self.wal.size_bytes()
     }
 }
 
 struct Slow {
     machine: Machine,
-    log: MemoryLog,
+    wal: MemoryWal,
     hold: Arc<Mutex<()>>,
     appends: Arc<AtomicUsize>,
     keyspace: Keyspace,
 }
 
 fn slow() -> Slow {
-    let (machine, log) = (Machine::new(1), MemoryLog::new(LogId(7)));
+    let (machine, wal) = (Machine::new(1), MemoryWal::new(WalId(7)));
     let (hold, appends) = (Arc::default(), Arc::default());
-    let slow = SlowLog { log: log.clone(), hold: Arc::clone(&hold), appends: Arc::clone(&appends) };
-    let keyspace = Keyspace::open_with_log(&dir(), small(), machine.environment(), Box::new(slow)).unwrap();
-    Slow { machine, log, hold, appends, keyspace }
+    let slow = SlowWal { wal: wal.clone(), hold: Arc::clone(&hold), appends: Arc::clone(&appends) };
+    let keyspace = Keyspace::open_with_wal(&dir(), small(), machine.environment(), Box::new(slow)).unwrap();
+    Slow { machine, wal, hold, appends, keyspace }
 }
 
 impl Slow {
@@ -130,7 +130,7 @@ fn expiries_that_a_full_log_refuses_are_neither_forgotten_nor_tried_without_a_pa
     for id in 1..=20 {
         slow.keyspace.lease_grant(Some(LeaseId(id)), 10).wait().unwrap();
     }
-    slow.log.set_full(true);
+    slow.wal.set_full(true);
     slow.machine.clock.advance(10_001);
     let keyspace = slow.keyspace.clone();
     let refused = within("a keep-alive", move || keyspace.lease_keep_alive(LeaseId(1)).wait());
@@ -138,7 +138,7 @@ fn expiries_that_a_full_log_refuses_are_neither_forgotten_nor_tried_without_a_pa
     let (begun, before) = (Instant::now(), slow.appends.load(Ordering::SeqCst));
     await_that("it tries ten more times", &slow.keyspace, || slow.appends.load(Ordering::SeqCst) >= before + 10);
     assert!(begun.elapsed() > Duration::from_millis(250), "ten attempts in {:?}", begun.elapsed());
-    slow.log.set_full(false);
+    slow.wal.set_full(false);
     let keyspace = slow.keyspace.clone();
     assert_eq!(within("a keep-alive", move || keyspace.lease_keep_alive(LeaseId(1)).wait()), Ok(None));
     let keyspace = slow.keyspace.clone();
@@ -149,13 +149,13 @@ fn expiries_that_a_full_log_refuses_are_neither_forgotten_nor_tried_without_a_pa
 fn a_write_whose_fate_was_unknown_is_not_taken_for_the_next_one() {
     for calls in 0..8 {
         let slow = slow();
-        slow.log.play(Trick::Delay { calls });
-        slow.log.play(Trick::Full);
+        slow.wal.play(Trick::Delay { calls });
+        slow.wal.play(Trick::Full);
         let first = slow.keyspace.put(put("a", "first")).wait();
         let mut second = slow.keyspace.delete_range(delete("a")).wait();
         assert!(first.is_ok(), "{calls} calls: {first:?}");
         if second == Err(Error::NoSpace) {
-            // The first frame arrived so early that the log was full only now.
+            // The first frame arrived so early that the WAL was full only now.
             second = slow.keyspace.delete_range(delete("a")).wait();
         }
         assert_eq!(second.map(|reply| reply.deleted), Ok(1), "{calls} calls");
@@ -167,8 +167,8 @@ fn a_write_whose_fate_was_unknown_is_not_taken_for_the_next_one() {
 #[test]
 fn a_log_that_stays_full_after_it_lost_an_answer_ends_the_keyspace() {
     let slow = slow();
-    slow.log.play(Trick::Delay { calls: 1_000_000 });
-    (0..50).for_each(|_| slow.log.play(Trick::Full));
+    slow.wal.play(Trick::Delay { calls: 1_000_000 });
+    (0..50).for_each(|_| slow.wal.play(Trick::Full));
     let keyspace = slow.keyspace.clone();
     assert_eq!(within("the reply", move || keyspace.put(put("a", "1")).wait()), Err(Error::OutcomeUnknown));
     assert_eq!(slow.keyspace.put(put("a", "2")).wait(), Err(Error::Stopped));
@@ -180,12 +180,12 @@ fn a_process_that_was_replaced_notices_and_ends() {
     slow.keyspace.put(put("a", "1")).wait().unwrap();
     let heir = slow.machine.after_power_cut(fs::sim::CrashStyle::KeepAll);
     let environment = heir.environment();
-    let second = Keyspace::open_with_log(&dir(), small(), environment, Box::new(slow.log.clone())).unwrap();
+    let second = Keyspace::open_with_wal(&dir(), small(), environment, Box::new(slow.wal.clone())).unwrap();
     second.put(put("a", "2")).wait().unwrap();
     assert_eq!(slow.keyspace.put(put("a", "3")).wait(), Err(Error::OutcomeUnknown));
     let keyspace = slow.keyspace.clone();
     let error = within("the end", move || Pending::new(async move { Ok(keyspace.failed().await) }).wait().unwrap());
-    assert!(matches!(error, Error::LogMismatch { .. }), "{error}");
+    assert!(matches!(error, Error::WalMismatch { .. }), "{error}");
     assert_eq!(get(&second, "a").unwrap().value, "2");
 }
 
@@ -199,8 +199,8 @@ fn a_request_that_an_earlier_flush_fulfils_leaves_later_writes_in_memory() {
     let asked = shared.request_flush();
     keyspace.put(put("later", "2")).wait().unwrap();
     assert_eq!(keyspace.give_turn(), Some("flush"));
-    assert_eq!(shared.published().sources.base.applied().position, asked);
-    assert!(!keyspace.part_waits());
+    assert_eq!(shared.published().sources.db.applied().position, asked);
+    assert!(!keyspace.memtable_awaits_flush());
     keyspace.freeze();
-    assert!(keyspace.part_waits());
+    assert!(keyspace.memtable_awaits_flush());
 }

@@ -47,8 +47,8 @@ impl FsHooks for HeldMaintenance {
 
 #[test]
 fn flushed_bytes_count_before_the_volume_is_measured_again() {
-    let hooks = HeldMaintenance::when(|store| store.view().sources.base.applied().revision > Revision::FIRST);
-    let options = Options { quota_bytes: Some(4 * MIB), recent_bytes: 32 << 20, ..small() };
+    let hooks = HeldMaintenance::when(|store| store.view().sources.db.applied().revision > Revision::FIRST);
+    let options = Options { quota_bytes: Some(4 * MIB), memtable_bytes: 32 << 20, ..small() };
     let keyspace = hooks.open_store(&Machine::new(1), options);
 
     let held = hooks.gate.lock().unwrap();
@@ -82,7 +82,7 @@ fn a_put_waits_for_the_reserve_of_deleted_keys() {
     let machine = Machine::new(4);
     machine.disk.set_capacity(32 * MIB);
     let hooks = HeldMaintenance::when(|store| {
-        store.view().sources.frozen.as_ref().is_some_and(|part| part.read().reserved_bytes > 0)
+        store.view().sources.frozen.as_ref().is_some_and(|memtable| memtable.read().reserved_bytes > 0)
     });
     let keyspace = hooks.open_store(&machine, Options::standard());
     let shared = &keyspace.inner.shared;
@@ -154,7 +154,7 @@ fn no_history_is_dropped_before_the_policy_of_this_start_is_set() {
         keyspace.wait_swept(keyspace.revision()).unwrap();
         keyspace.keep_history(Some(HistoryPolicy::new(retention))).unwrap();
         keyspace.wait_swept(keyspace.revision()).unwrap();
-        assert_eq!(keyspace.history().floor(), Revision(oldest_retained));
+        assert_eq!(keyspace.history().oldest_retained(), Revision(oldest_retained));
         keyspace.close().unwrap();
     }
 }

@@ -1,5 +1,6 @@
-//! Seeded lives of a store near its limits, under two rules: no limit is exceeded, and a put is refused only when the data
-//! that must stay is near the data limit. That data is measured in a defragmented copy, and the limit is the documented one.
+//! Seeded lives of a store near its limits, under two rules: no limit is exceeded, and a put is refused only when the
+//! data that must stay is near the data limit. That data is measured in a defragmented copy, and the limit is the
+//! documented one.
 
 use std::io;
 use std::path::Path;
@@ -40,7 +41,7 @@ struct Life {
     refusals: u64,
 }
 
-/// Reports the size of the whole volume. The simulated disk is the part that other programs leave.
+/// Reports the size of the whole volume. The simulated disk is the memtable that other programs leave.
 #[derive(Debug)]
 struct WholeVolume(u64);
 
@@ -189,7 +190,7 @@ impl Life {
             "{must_stay} + {put_bytes} of {limit} are refused at {site:?}: {disk}"
         );
 
-        let (pages, used) = (copy.inner.shared.base().allocated_page_bytes(), self.keyspace.status().used_bytes);
+        let (pages, used) = (copy.inner.shared.db().allocated_page_bytes(), self.keyspace.status().used_bytes);
         assert!(pages <= used + used / 8 + MIB, "{pages} bytes count as {used} at {site:?}");
         // The backend allocates a step ahead, and a gap of up to four steps before a page at the file's end.
         assert!(must_stay <= pages + pages * 5 / 16 + MIB, "{pages} bytes take {must_stay} at {site:?}");

@@ -89,7 +89,7 @@ impl Busy {
 /// Many versions of few keys, compacted away: what is left is small. All garbage lies in the database file.
 fn with_garbage(machine: &Machine) -> Keyspace {
     let keyspace = machine.open().unwrap();
-    keyspace.inner.shared.base().value_files().close();
+    keyspace.inner.shared.db().value_files().close();
     Busy::new(machine.seed).work(machine, &keyspace, 150);
     for n in 0..100 {
         keyspace.put(put(&format!("key {}", n % 5), vec![n as u8; 9000])).wait().unwrap();
@@ -148,8 +148,8 @@ fn what_compaction_left_behind_is_gone_and_its_space_is_given_back() {
     println!("{} bytes before, {} after", shrunk.bytes_before, shrunk.bytes_after);
     assert!(shrunk.bytes_after * 3 < shrunk.bytes_before);
     let status = keyspace.status();
-    assert_eq!(status.base_bytes, shrunk.bytes_after);
-    assert!(status.base_bytes_if_rewritten <= status.base_bytes);
+    assert_eq!(status.db_bytes, shrunk.bytes_after);
+    assert!(status.db_bytes_if_rewritten <= status.db_bytes);
     // The sweep came first, so nothing below the compacted revision was copied but the newest version of each key.
     let stored = keyspace.stored_changes(Revision(1), status.compacted, usize::MAX).unwrap();
     let keys = keyspace.range(&RangeRequest::new(KeyRange::all())).unwrap().count;
@@ -210,12 +210,12 @@ fn a_defragmentation_that_nobody_asked_for_is_reported() {
     keyspace.start_upkeep(settings, move |event| drop(sender.send(event))).unwrap();
 
     // The copy fits now, and may not fit after another flush.
-    let copy = keyspace.inner.shared.base().space_to_defragment();
+    let copy = keyspace.inner.shared.db().space_to_defragment();
     machine.disk.set_capacity(u64::MAX - keyspace.free_bytes().unwrap() + copy + (64 << 10));
 
     let event = within("the report", move || events.recv().unwrap());
     let UpkeepEvent::DefragmentedEarly(shrunk, _) = event else { panic!("{event:?}") };
-    assert_eq!(shrunk.bytes_after, keyspace.status().base_bytes);
+    assert_eq!(shrunk.bytes_after, keyspace.status().db_bytes);
     assert!(shrunk.bytes_after < shrunk.bytes_before / 2, "{shrunk:?}");
 }
 
@@ -244,7 +244,7 @@ fn a_process_killed_between_the_rename_and_its_sync_leaves_a_name_that_the_next_
     drop(keyspace);
     let machine = Machine { disk: machine.disk.restart(), seed: 4, ..machine };
     let keyspace = machine.open().unwrap();
-    // So many that the log forgets what the old base would need.
+    // So many that the WAL forgets what the old database file would need.
     for n in 0..400 {
         keyspace.put(put("key", vec![n as u8; 700])).wait().unwrap();
     }
@@ -261,7 +261,7 @@ mod slow {
     use super::*;
 
     #[test]
-    fn writes_reads_and_watches_go_on_while_base_is_defragmented() {
+    fn writes_reads_and_watches_go_on_while_db_is_defragmented() {
         let (mut puts, mut reads, mut defragmentations, mut events) = (0, 0, 0, 0);
         for seed in 0..6 {
             let machine = Machine::new(seed);
@@ -387,7 +387,7 @@ mod slow {
             let keyspace = with_garbage(&machine);
             let before = see(&keyspace);
             keyspace.wait_swept(keyspace.revision()).unwrap();
-            let size = keyspace.status().base_bytes;
+            let size = keyspace.status().db_bytes;
             machine.disk.inject(Fault::new(FaultKind::Freeze, nth));
             let shrunk = keyspace.defragment().wait();
             let done = shrunk.is_ok() && !machine.disk.is_frozen();
@@ -397,7 +397,7 @@ mod slow {
                 let again = after.open().unwrap_or_else(|error| panic!("operation {nth}, {style:?}: {error}"));
                 assert_eq!(see(&again), before, "operation {nth}, {style:?}");
                 assert_eq!(after.disk.contents(leftover()), None, "operation {nth}, {style:?}");
-                *if again.status().base_bytes < size { &mut new } else { &mut old } += 1;
+                *if again.status().db_bytes < size { &mut new } else { &mut old } += 1;
             }
             if done {
                 break;

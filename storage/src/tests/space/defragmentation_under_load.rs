@@ -1,4 +1,4 @@
-//! The database file is defragmented again and again while parts are flushed, the disk fills up, or the power goes.
+//! The database file is defragmented again and again while memtables are flushed, the disk fills up, or the power goes.
 
 use std::sync::atomic::AtomicBool;
 
@@ -100,8 +100,8 @@ fn held(machine: &Machine) -> (Gate, Keyspace, Pending<Shrunk>) {
     gate.hold_at_sync("maintenance");
     let asked = keyspace.defragment();
     gate.somebody_waits();
-    // The flush that the defragmentation asked for must not take a later put: that would leave only one part for all
-    // others.
+    // The flush that the defragmentation asked for must not take a later put: that would leave only one memtable for
+    // all others.
     keyspace.rest();
     assert!(machine.disk.metadata(&dir().join("base.new")).unwrap().is_some());
     (gate, keyspace, asked)
@@ -124,7 +124,7 @@ fn nobody_waits_for_a_defragmentation_that_waits_for_the_disk() {
     within("the rewrite", move || asked.wait()).unwrap();
     assert_eq!(history(&keyspace, 2).len(), 80);
     keyspace.verify().unwrap();
-    // What was written meanwhile is in memory or in the new base.
+    // What was written meanwhile is in memory or in the new database file.
     drop(keyspace);
     assert_eq!(history(&machine.open().unwrap(), 2).len(), 80);
 }
@@ -160,7 +160,7 @@ mod slow {
             let options = Options { cache_bytes: 32 << 10, ..small() };
             let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
             // Only the copy can do without ballast. A commit that relocates values needs it, as a flush does.
-            keyspace.inner.shared.base().value_files().close();
+            keyspace.inner.shared.db().value_files().close();
             for n in 0..300 {
                 keyspace.put(put(&format!("key {n}"), vec![1; 1000])).wait().unwrap();
             }
@@ -206,7 +206,7 @@ mod slow {
     }
 
     #[test]
-    fn compaction_goes_on_while_base_is_defragmented_in_many_steps() {
+    fn compaction_goes_on_while_db_is_defragmented_in_many_steps() {
         let (mut defragmentations, mut compactions, mut writes) = (0, 0, 0);
         for seed in 0..6 {
             let machine = Machine::new(seed);

@@ -53,7 +53,7 @@ fn a_put_that_history_cannot_help_costs_none() {
 
     assert_eq!(keyspace.put(put("/large", vec![1; 1_400_000])).wait(), Err(Error::NoSpace));
 
-    assert_eq!(keyspace.history().floor(), Revision(1));
+    assert_eq!(keyspace.history().oldest_retained(), Revision(1));
     assert_eq!(kept_len(&keyspace, "/secret", deleted), Some(1000));
     assert_eq!(keyspace.take_history_losses(), []);
 }
@@ -91,7 +91,7 @@ fn a_volume_that_others_fill_costs_no_history_while_no_write_waits() {
     keyspace.wait_swept(keyspace.revision()).unwrap();
     machine.disk.remove(Path::new("/others")).unwrap();
 
-    assert_eq!(keyspace.history().floor(), Revision(1));
+    assert_eq!(keyspace.history().oldest_retained(), Revision(1));
     assert_eq!(keyspace.take_history_losses(), []);
 }
 
@@ -106,7 +106,7 @@ fn a_burst_on_one_key_is_found_among_many_small_changes() {
     rewrite(&keyspace, "/secrets/big", 15, 90_000);
     compact_and_settle(&keyspace);
 
-    assert_eq!(keyspace.uneven_history().floor_of(b"/maps/1"), Revision(1));
+    assert_eq!(keyspace.uneven_history().oldest_retained_of(b"/maps/1"), Revision(1));
     assert_eq!(kept_len(&keyspace, "/maps/gone", deleted), Some(100));
     let losses: Vec<_> = keyspace.take_history_losses().into_iter().map(|loss| (loss.range, loss.cause)).collect();
     assert_eq!(losses, [(KeyRange::single(key("/secrets/big")), LossCause::Limit)]);
@@ -124,7 +124,7 @@ fn deleted_keys_outlast_replaced_versions_even_if_they_weigh_more_and_lie_among_
         names.iter().for_each(|name| rewrite(&keyspace, name, 2, 10_000));
         compact_and_settle(&keyspace);
     }
-    assert!(keyspace.history().floor() > whole && keyspace.space_use().history_bytes <= 1_000_000);
+    assert!(keyspace.history().oldest_retained() > whole && keyspace.space_use().history_bytes <= 1_000_000);
 
     keyspace.defragment().wait().unwrap();
     keyspace.close().unwrap();
@@ -167,10 +167,10 @@ fn history_goes_before_an_expected_compaction_and_only_if_that_is_enough() {
 
 #[test]
 fn a_member_gives_up_history_for_the_writes_of_others() {
-    let log = SharedLog::default();
-    let start = |id, quota_bytes| log.start_with(&Machine::new(id), id, Options { quota_bytes, ..small() });
+    let wal = SharedLog::default();
+    let start = |id, quota_bytes| wal.start_with(&Machine::new(id), id, Options { quota_bytes, ..small() });
     let [writer, member] = [start(1, None), keeping(start(2, Some(QUOTA)), u64::MAX)];
-    log.elect(1);
+    wal.elect(1);
     rewrite(&writer, "/busy", 30, 100_000);
     compact_and_settle(&writer);
 

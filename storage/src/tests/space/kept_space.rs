@@ -22,13 +22,13 @@ fn the_oldest_versions_go_at_the_limit_and_all_without_a_policy() {
     let machine = Machine::new(1);
     let keyspace = keeping(&machine, &small(), 200_000);
     churn(&keyspace, 10, 15_000);
-    assert_eq!(keyspace.history().floor(), Revision(1));
+    assert_eq!(keyspace.history().oldest_retained(), Revision(1));
     churn(&keyspace, 100, 1000);
-    let (oldest_retained, (bytes, _)) = (keyspace.history().floor(), keyspace.history().bytes());
+    let (oldest_retained, (bytes, _)) = (keyspace.history().oldest_retained(), keyspace.history().bytes());
     assert!(oldest_retained <= Revision(8) && bytes <= 200_000, "{bytes} bytes since {oldest_retained}");
     keyspace.keep_history(None).unwrap();
     keyspace.wait_swept(keyspace.revision()).unwrap();
-    assert_eq!((keyspace.history().floor(), keyspace.history().bytes()), (Revision(111), (0, 0)));
+    assert_eq!((keyspace.history().oldest_retained(), keyspace.history().bytes()), (Revision(111), (0, 0)));
     keyspace.close().unwrap();
     let older = Keyspace::older_formats_with(&dir(), &machine.environment(), Some(&HistoryPolicy::new(Duration::MAX)));
     assert_eq!(older, [OlderFormat { part: "database file", found: 3, raised: 5 }]);
@@ -78,5 +78,5 @@ fn a_put_that_can_never_fit_costs_no_history() {
     let keyspace = keeping(&Machine::new(4), &Options { quota_bytes: Some(2 << 20), ..small() }, u64::MAX);
     churn(&keyspace, 10, 10_000);
     assert_eq!(keyspace.put(put("huge", vec![1; 3 << 20])).wait(), Err(Error::NoSpace));
-    assert_eq!(keyspace.history().floor(), Revision(1));
+    assert_eq!(keyspace.history().oldest_retained(), Revision(1));
 }

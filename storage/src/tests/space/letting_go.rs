@@ -1,4 +1,5 @@
-//! What is given back: memory of changes that are in base, by the maintenance thread, whoever read them last; disk that the log keeps.
+//! What is given back: memory of changes that are in the database file, by the maintenance thread, whoever read them
+//! last; disk that the WAL keeps.
 
 use std::sync::mpsc::{Sender, channel};
 
@@ -45,15 +46,15 @@ fn the_maintenance_thread_frees_what_it_has_flushed_also_where_others_let_go_lat
 #[test]
 fn the_log_keeps_its_files_while_there_is_work_and_gives_them_back_when_there_is_none() {
     const SEGMENT: u64 = 64 << 10;
-    let options = Options { segment_bytes: SEGMENT, recent_bytes: 8 << 20, recent_changes: 10_000, ..small() };
+    let options = Options { segment_bytes: SEGMENT, memtable_bytes: 8 << 20, memtable_changes: 10_000, ..small() };
     let machine = Machine::new(1);
     let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
     // Files that hold values are not reused.
-    keyspace.inner.shared.base().value_files().close();
+    keyspace.inner.shared.db().value_files().close();
     let log_bytes = || {
         keyspace.rest();
         let status = keyspace.status();
-        status.size_bytes - status.base_bytes
+        status.size_bytes - status.db_bytes
     };
     for number in 0..60 {
         keyspace.put(put(&format!("{number}"), "v".repeat(10_000))).wait().unwrap();

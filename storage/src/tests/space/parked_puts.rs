@@ -14,7 +14,7 @@ const LARGE: usize = 1_500_000;
 /// A store that lacks the space for a large put until its kept history goes. Nothing goes before `run_maintenance`.
 fn full_of_history(machine: &Machine, options: Options) -> Keyspace {
     let tuning = Tuning { by_turns: true, ..Tuning::STANDARD };
-    let options = Options { quota_bytes: Some(QUOTA), recent_bytes: 32 << 20, tuning, ..options };
+    let options = Options { quota_bytes: Some(QUOTA), memtable_bytes: 32 << 20, tuning, ..options };
     let keyspace = open(machine, &options);
     let policy = HistoryPolicy { bytes_max: Some(u64::MAX), ..HistoryPolicy::new(Duration::from_secs(3600)) };
     keyspace.keep_history(Some(policy)).unwrap();
@@ -26,7 +26,7 @@ fn full_of_history(machine: &Machine, options: Options) -> Keyspace {
     compact_to_the_end(&keyspace);
     keyspace.freeze();
     run_maintenance(&keyspace);
-    assert_eq!(keyspace.history().floor(), Revision(1));
+    assert_eq!(keyspace.history().oldest_retained(), Revision(1));
     keyspace
 }
 

@@ -80,10 +80,10 @@ fn a_power_cut_after_any_partial_flush_leaves_the_same_state() {
         keyspace.freeze();
 
         let mut flushes = 0;
-        while keyspace.part_waits() {
-            let before = keyspace.inner.shared.view().sources.base.applied().position;
+        while keyspace.memtable_awaits_flush() {
+            let before = keyspace.inner.shared.view().sources.db.applied().position;
             assert_eq!(keyspace.give_turn(), Some("flush"));
-            assert!(keyspace.inner.shared.view().sources.base.applied().position > before);
+            assert!(keyspace.inner.shared.view().sources.db.applied().position > before);
             flushes += 1;
 
             assert!(contents(&keyspace) == expected, "flush {flushes}");

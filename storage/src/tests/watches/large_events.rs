@@ -10,7 +10,7 @@ fn name(number: usize) -> String {
 }
 
 fn filled() -> Keyspace {
-    let options = Options { recent_bytes: 32 << 20, segment_bytes: 4 << 20, watch_queue_bytes: 64 << 20, ..small() };
+    let options = Options { memtable_bytes: 32 << 20, segment_bytes: 4 << 20, watch_queue_bytes: 64 << 20, ..small() };
     let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
     for number in 0..KEYS {
         keyspace.put(put(&name(number), vec![number as u8; VALUE_BYTES])).wait().unwrap();
@@ -115,7 +115,7 @@ fn a_large_revision_shares_no_message_and_stays_whole_for_the_library() {
 #[test]
 fn a_revision_of_very_many_keys_comes_in_chunks_too() {
     const MANY: usize = 12_000;
-    let options = Options { recent_bytes: 32 << 20, recent_changes: 100_000, ..small() };
+    let options = Options { memtable_bytes: 32 << 20, memtable_changes: 100_000, ..small() };
     let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
     for first in (0..MANY).step_by(100) {
         let success = (first..first + 100).map(|number| Op::Put(put(&format!("{number:05}"), ""))).collect();

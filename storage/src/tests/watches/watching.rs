@@ -80,7 +80,7 @@ fn a_watch_overtaken_by_compaction_is_ended_with_the_compacted_revision() {
     stream.create(WatchSpec { start: StartAt::Revision(3), ..spec("a") });
     keyspace.compact(8).wait().unwrap();
     let messages = read_until(&stream, |message| matches!(message, WatchMessage::Compacted { .. }));
-    assert!(matches!(messages.last(), Some(WatchMessage::Compacted { floor: Revision(8), .. })), "{messages:?}");
+    assert!(matches!(messages.last(), Some(WatchMessage::Compacted { compacted: Revision(8), .. })), "{messages:?}");
     // The id is taken until the watch is cancelled.
     stream.create(WatchSpec { id: Some(WatchId(0)), ..spec("a") });
     stream.cancel(WatchId(0));

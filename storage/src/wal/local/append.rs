@@ -8,7 +8,7 @@ use std::io;
 use crate::memtable::rows::ValueLocation;
 use crate::model::types::{Digest, Position};
 use crate::wal::frame::FrameBuffer;
-use crate::wal::local::local_log::LocalLog;
+use crate::wal::local::local_wal::LocalWal;
 use crate::wal::local::read_buffer::ReadBuffer;
 use crate::wal::local::refusal::{RefusedOperation, WalRefusal, is_refusal};
 use crate::wal::local::sectors::{Layout, data_offset};
@@ -18,7 +18,7 @@ use crate::wal::{AppendError, FramePlace};
 /// No zeros are written after a frame of this size or more: they would cost more than the journal commit they save.
 const LARGE: u64 = 12 * 1024;
 
-impl LocalLog {
+impl LocalWal {
     /// Appends a frame of at most `limit` bytes, and returns its position once the frame is durable.
     pub(super) fn append_within(
         &mut self,
@@ -47,7 +47,7 @@ impl LocalLog {
         self.last_appended = self.location_for_values(offset, frame.len());
         self.repair_if_displaced()?;
 
-        // The frame is durable. Move the end of the log behind it.
+        // The frame is durable. Move the end of the WAL behind it.
         self.files.appended(position, offset);
         self.files.record_success(RefusedOperation::Append);
         let end = offset + self.sectors.len() as u64;
@@ -60,7 +60,7 @@ impl LocalLog {
         Ok(position)
     }
 
-    /// Writes `self.sectors` to the active segment, and fsyncs it. Any error but a clean refusal ends the log.
+    /// Writes `self.sectors` to the active segment, and fsyncs it. Any error but a clean refusal ends the WAL.
     fn write_and_sync(&mut self, offset: u64) -> Result<(), AppendError> {
         failpoint!(Write, |error| self.fail(error).map_err(AppendError::Final));
         let segment = self.segments.last().expect("a log has one segment at least");
@@ -87,7 +87,7 @@ impl LocalLog {
     }
 
     /// Returns `Full` if the system has refused a write, as on a full or read-only volume, and no sector of it has
-    /// reached the segment. The log stays usable then.
+    /// reached the segment. The WAL stays usable then.
     fn refuse_if_unwritten(&self, segment: &Segment, offset: u64, error: &io::Error) -> Result<(), AppendError> {
         if is_refusal(error) && ReadBuffer::of(segment).and_then(|mut buffer| buffer.first_written(offset)) == Ok(None)
         {
@@ -108,7 +108,7 @@ impl LocalLog {
         Some(FramePlace { start, segment_len: header.len, write_len: frame_len })
     }
 
-    /// Repairs the log if somebody has deleted, replaced or truncated the active segment. A deleted file still takes
+    /// Repairs the WAL if somebody has deleted, replaced or truncated the active segment. A deleted file still takes
     /// writes and fsyncs, but the next start would not find them.
     fn repair_if_displaced(&mut self) -> Result<(), AppendError> {
         if !self.active().is_in_place() {

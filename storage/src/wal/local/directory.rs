@@ -1,14 +1,14 @@
-//! What the directory of a log tells without the log being opened.
+//! What the directory of a WAL tells without the WAL being opened.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::fs::{FileSystem, OpenMode};
-use crate::model::types::{LogId, Position};
+use crate::model::types::{Position, WalId};
 use crate::wal::local::segment::{self, HeaderSector, Naming, unless_missing};
-use crate::wal::local::{LocalLog, recover};
+use crate::wal::local::{LocalWal, recover};
 
-impl LocalLog {
+impl LocalWal {
     /// The format of new segments.
     pub(crate) const FORMAT: u16 = segment::FORMAT;
 
@@ -34,9 +34,9 @@ impl LocalLog {
     }
 
     /// The id in the newest valid header in `dir`.
-    pub(crate) fn stored_id(fs: &dyn FileSystem, dir: &Path) -> Option<LogId> {
+    pub(crate) fn stored_id(fs: &dyn FileSystem, dir: &Path) -> Option<WalId> {
         recover::list(fs, dir).ok()?.into_iter().rev().find_map(|(_, path)| match header_of(fs, &path)? {
-            HeaderSector::Valid(header) => Some(header.log),
+            HeaderSector::Valid(header) => Some(header.wal),
             HeaderSector::Newer(_) | HeaderSector::Blank | HeaderSector::Corrupt(_) => None,
         })
     }

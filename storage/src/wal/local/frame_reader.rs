@@ -1,23 +1,23 @@
-//! Reads the frames of one segment while the log goes on appending.
+//! Reads the frames of one segment while the WAL goes on appending.
 
 use std::path::PathBuf;
 
 use bytes::Bytes;
 
 use crate::model::error::Error;
-use crate::model::types::{LogId, Position};
+use crate::model::types::{Position, WalId};
 use crate::wal::StoredFrame;
 use crate::wal::local::read_buffer::ReadBuffer;
 use crate::wal::local::recover::file_location;
 use crate::wal::local::segment::{FRAMES_AT, Segment};
 
-/// A reader that moves forward through one segment. It holds no lock, so the log may trim and reuse the segment: reads
+/// A reader that moves forward through one segment. It holds no lock, so the WAL may trim and reuse the segment: reads
 /// then fail with `Corrupt`.
 #[derive(Debug)]
 pub struct FrameReader {
     buffer: ReadBuffer,
     path: PathBuf,
-    log: LogId,
+    wal: WalId,
     next: Position,
     offset: u64,
     /// The first position that the segment lacked when the reader was made.
@@ -25,12 +25,12 @@ pub struct FrameReader {
 }
 
 impl FrameReader {
-    pub(super) fn of(segment: &Segment, log: LogId, end: Position) -> Result<FrameReader, Error> {
+    pub(super) fn of(segment: &Segment, wal: WalId, end: Position) -> Result<FrameReader, Error> {
         let path = segment.path.clone();
         Ok(FrameReader {
             buffer: ReadBuffer::of(segment)?,
             path,
-            log,
+            wal,
             next: segment.header.first,
             offset: FRAMES_AT,
             end,
@@ -56,7 +56,7 @@ impl FrameReader {
         }
 
         let found = self.buffer.frame(self.offset)?.map_err(|reason| self.corruption(reason))?;
-        if (found.head.log, found.head.position) != (self.log, position) {
+        if (found.head.wal, found.head.position) != (self.wal, position) {
             return Err(self.corruption(format!("frame {}, expected {position}", found.head.position)));
         }
         self.offset = found.next;

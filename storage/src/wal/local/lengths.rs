@@ -1,13 +1,13 @@
-//! Applies `SegmentGrowth` to the files of a log: which length a new segment gets, and when long files go.
+//! Applies `SegmentGrowth` to the files of a WAL: which length a new segment gets, and when long files go.
 
 use std::time::Duration;
 
 use crate::model::error::Error;
 use crate::model::options::Options;
 use crate::model::types::Position;
-use crate::wal::Log;
+use crate::wal::Wal;
 use crate::wal::local::growth::SegmentGrowth;
-use crate::wal::local::local_log::LocalLog;
+use crate::wal::local::local_wal::LocalWal;
 use crate::wal::local::segment::{FRAMES_AT, NoSegment};
 
 /// A segment that starts with a bulky frame is this many times longer than usual.
@@ -18,14 +18,14 @@ const FREE_PER_LONG: u64 = 16;
 /// KiB, creating and removing 4 MiB segments costs the committer 20 % of its time.
 const BULKY: u64 = 256 * 1024;
 
-impl LocalLog {
-    /// Lets segments follow the load, unless `options` fixes their size. The log must be `timed`. `log_bytes_max` is the
-    /// space that is reserved for it.
-    pub(crate) fn growing(mut self, options: &Options, log_bytes_max: u64) -> LocalLog {
+impl LocalWal {
+    /// Lets segments follow the load, unless `options` fixes their size. The WAL must be `timed`. `wal_bytes_max` is
+    /// the space that is reserved for it.
+    pub(crate) fn growing(mut self, options: &Options, wal_bytes_max: u64) -> LocalWal {
         assert!(self.timed.is_some(), "the load is measured by the clock");
         if options.segments_follow_load() {
-            let recent_bytes = options.recent_bytes as u64;
-            self.growth = Some(SegmentGrowth::new(self.segment_bytes, recent_bytes, log_bytes_max, self.now()));
+            let memtable_bytes = options.memtable_bytes as u64;
+            self.growth = Some(SegmentGrowth::new(self.segment_bytes, memtable_bytes, wal_bytes_max, self.now()));
         }
         self.publish();
         self
@@ -50,19 +50,19 @@ impl LocalLog {
         len > self.segment_bytes && self.is_quiet()
     }
 
-    /// The length of the longest file if the log has grown, and otherwise 0.
+    /// The length of the longest file if the WAL has grown, and otherwise 0.
     pub(super) fn grown_len(&self) -> u64 {
         let segments = self.segments.iter().map(|segment| segment.header.len);
         let longest = segments.chain(self.spares.iter().map(|spare| spare.len)).max().unwrap_or(0);
         if self.growth.is_some() && longest > self.segment_bytes { longest } else { 0 }
     }
 
-    /// The size up to which the log keeps a file of this length for reuse. Two grown segments exceed the usual limit.
+    /// The size up to which the WAL keeps a file of this length for reuse. Two grown segments exceed the usual limit.
     pub(super) fn kept_bytes(&self, len: u64) -> u64 {
         let usual = self.kept_segments.saturating_mul(self.segment_bytes);
         match &self.growth {
             Some(_) if self.is_outgrown(len) => 0,
-            Some(growth) if len > LONG * self.segment_bytes => growth.log_bytes_max.max(usual),
+            Some(growth) if len > LONG * self.segment_bytes => growth.wal_bytes_max.max(usual),
             _ => usual,
         }
     }
@@ -101,8 +101,8 @@ impl LocalLog {
             return Ok(len.max(usual));
         }
         // All spare files are too short for this load.
-        let log_bytes_max = growth.log_bytes_max;
-        while self.size_bytes() + len > log_bytes_max
+        let wal_bytes_max = growth.wal_bytes_max;
+        while self.size_bytes() + len > wal_bytes_max
             && let Some(spare) = self.spares.pop()
         {
             spare.remove(&*self.fs).map_err(NoSegment::Failed)?;
@@ -126,7 +126,7 @@ impl LocalLog {
         self.growth.iter_mut().for_each(|growth| growth.record_append(bytes, now));
     }
 
-    /// Puts the next attempt to shorten the log off.
+    /// Puts the next attempt to shorten the WAL off.
     pub(super) fn keep_long_files(&mut self) {
         let now = self.now();
         self.growth.iter_mut().for_each(|growth| growth.keep_long_files(now));

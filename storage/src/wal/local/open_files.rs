@@ -1,8 +1,8 @@
 //! The files that a running log holds open, as other threads see them.
 //!
-//! A deleted file goes on taking writes and syncs, so nothing fails when somebody deletes it. The log therefore looks
+//! A deleted file goes on taking writes and syncs, so nothing fails when somebody deletes it. The WAL therefore looks
 //! for its active segment after each sync, and a thread of the keyspace looks for all files at intervals. That thread
-//! only raises a suspicion, because the log may be renaming a file meanwhile. The log's owner repairs (`repair.rs`).
+//! only raises a suspicion, because the WAL may be renaming a file meanwhile. The WAL's owner repairs (`repair.rs`).
 //!
 //! The database file stands for the data directory. Once it has left its name, nothing is repaired or written: the
 //! path may belong to another store by now.
@@ -19,7 +19,7 @@ use crate::locks::lock;
 use crate::model::error::Error;
 use crate::model::types::{Position, Revision};
 use crate::wal::frame;
-use crate::wal::local::end_file::{EndFile, LogEnd};
+use crate::wal::local::end_file::{EndFile, WalEnd};
 use crate::wal::local::refusal::{RefusedOperation, WalRefusal};
 use crate::wal::local::sectors::SECTOR;
 use crate::wal::local::segment::{Segment, error_at};
@@ -33,8 +33,8 @@ pub(crate) const SETTLE_INTERVAL: Duration = Duration::from_millis(100);
 /// Shared by one log, its value files and its keyspace.
 #[derive(Debug, Default)]
 pub(crate) struct OpenFiles {
-    log: Mutex<LogView>,
-    /// Set once a keyspace runs on the log.
+    wal: Mutex<WalView>,
+    /// Set once a keyspace runs on the WAL.
     database: OnceLock<DatabaseFile>,
     end_file: Mutex<Option<EndFile>>,
     /// With the file that has shown it.
@@ -83,7 +83,7 @@ impl DirectoryLoss {
 }
 
 #[derive(Debug, Default)]
-struct LogView {
+struct WalView {
     segments: Vec<Segment>,
     /// The position after the last durable frame.
     end: Position,
@@ -106,7 +106,7 @@ struct DatabaseFile {
 }
 
 impl OpenFiles {
-    /// Binds the log to the database file of a keyspace that has accepted it. Errors: `Io`.
+    /// Binds the WAL to the database file of a keyspace that has accepted it. Errors: `Io`.
     pub(crate) fn bind(&self, fs: &Arc<dyn FileSystem>, path: &Path, end_file: Option<EndFile>) -> Result<(), Error> {
         let file = fs.open(path, OpenMode::Read).map_err(|error| error_at("opening", path, &error))?;
         let bound =
@@ -122,7 +122,7 @@ impl OpenFiles {
 
     /// Lets go of the files of a keyspace that has closed.
     pub(crate) fn release(&self) {
-        lock(&self.log).segments.clear();
+        lock(&self.wal).segments.clear();
         *self.end_file() = None;
     }
 
@@ -136,7 +136,7 @@ impl OpenFiles {
         lock(&self.loss).as_ref().map(|(loss, _)| *loss)
     }
 
-    /// Looks for a lost directory again. The closures tell of the files beside the database file and the log.
+    /// Looks for a lost directory again. The closures tell of the files beside the database file and the WAL.
     pub(crate) fn review_loss(
         &self,
         are_others_in_place: impl FnOnce() -> bool,
@@ -163,7 +163,7 @@ impl OpenFiles {
     }
 
     fn whereabouts(&self, database: &dyn File) -> DirectoryLoss {
-        let segments = lock(&self.log).segments.clone();
+        let segments = lock(&self.wal).segments.clone();
         let have_names = database.has_name() && segments.iter().all(|segment| segment.file.has_name());
         if have_names && !self.is_cut() { DirectoryLoss::Moved } else { DirectoryLoss::Deleted }
     }
@@ -202,14 +202,14 @@ impl OpenFiles {
         replaced
     }
 
-    /// Takes the segments that the log relies on.
+    /// Takes the segments that the WAL relies on.
     pub(super) fn publish(&self, segments: &[Segment], end: Position) {
-        let view = LogView { segments: segments.to_vec(), end, last_frame: None };
+        let view = WalView { segments: segments.to_vec(), end, last_frame: None };
         // Closing a removed file is slow.
-        let _previous = std::mem::replace(&mut *lock(&self.log), view);
+        let _previous = std::mem::replace(&mut *lock(&self.wal), view);
     }
 
-    /// The length of the log's longest file, if its segments have grown with the load; otherwise 0.
+    /// The length of the WAL's longest file, if its segments have grown with the load; otherwise 0.
     pub(crate) fn grown_len(&self) -> u64 {
         self.grown_len.load(SeqCst)
     }
@@ -229,28 +229,28 @@ impl OpenFiles {
 
     /// Records a durable frame.
     pub(super) fn appended(&self, position: Position, offset: u64) {
-        let mut log = lock(&self.log);
-        log.end = position.next();
-        log.last_frame = Some(FrameMark { position, offset });
+        let mut wal = lock(&self.wal);
+        wal.end = position.next();
+        wal.last_frame = Some(FrameMark { position, offset });
     }
 
     pub(super) fn segment(&self, first: Position) -> Option<Segment> {
-        lock(&self.log).segments.iter().find(|segment| segment.header.first == first).cloned()
+        lock(&self.wal).segments.iter().find(|segment| segment.header.first == first).cloned()
     }
 
     /// False if a segment has left its name or changed its length, or if the active one has lost its header.
     pub(crate) fn are_in_place(&self) -> bool {
-        let segments = lock(&self.log).segments.clone();
+        let segments = lock(&self.wal).segments.clone();
         segments.iter().all(Segment::is_in_place) && segments.last().is_none_or(Segment::has_header)
     }
 
     pub(crate) fn last_frame(&self) -> Option<FrameMark> {
-        lock(&self.log).last_frame
+        lock(&self.wal).last_frame
     }
 
     /// False if the active segment has lost this frame, as when an older copy was written over it.
     pub(crate) fn still_has(&self, mark: FrameMark) -> bool {
-        let active = lock(&self.log).segments.last().cloned();
+        let active = lock(&self.wal).segments.last().cloned();
         let Some(active) = active.filter(|active| active.header.first <= mark.position) else { return true };
 
         let mut sector = [0; SECTOR];
@@ -263,7 +263,7 @@ impl OpenFiles {
         lock(&self.refusal).clone()
     }
 
-    /// Has `Log::retry_refused` try once more.
+    /// Has `Wal::retry_refused` try once more.
     pub(crate) fn ask_for_retry(&self) {
         self.is_retry_due.store(true, SeqCst);
     }
@@ -280,7 +280,7 @@ impl OpenFiles {
         lock(&self.refusal).take_if(|refusal| refusal.step == step);
     }
 
-    /// Has the log check its files before its next frame.
+    /// Has the WAL check its files before its next frame.
     pub(crate) fn suspect(&self) {
         self.is_suspect.store(true, SeqCst);
     }
@@ -293,7 +293,7 @@ impl OpenFiles {
         self.is_suspect.store(false, SeqCst);
     }
 
-    /// True while the log lacks frames that no file can give back. It takes no frame then.
+    /// True while the WAL lacks frames that no file can give back. It takes no frame then.
     pub(crate) fn is_cut(&self) -> bool {
         self.is_cut.load(SeqCst)
     }
@@ -307,12 +307,12 @@ impl OpenFiles {
         lock(&self.end_file)
     }
 
-    /// Records how far the log has reached, unless the record says so already. Errors: `Io`.
+    /// Records how far the WAL has reached, unless the record says so already. Errors: `Io`.
     pub(crate) fn record_end(&self, revision: Revision) -> Result<(), Error> {
-        let log = lock(&self.log);
-        let Some(newest) = log.segments.last() else { return Ok(()) };
-        let reached = LogEnd { end: log.end, segment: newest.header.first, revision };
-        drop(log);
+        let wal = lock(&self.wal);
+        let Some(newest) = wal.segments.last() else { return Ok(()) };
+        let reached = WalEnd { end: wal.end, segment: newest.header.first, revision };
+        drop(wal);
 
         self.end_file().as_mut().map_or(Ok(()), |file| file.raise(reached))
     }

@@ -16,7 +16,7 @@ const CHUNK: usize = 256 * 1024;
 /// The most physical sectors that power cuts, including cuts during recovery, can leave unreadable. More indicate a
 /// failing disk.
 const UNREADABLE_MAX: usize = 8;
-/// The fill byte for an unreadable sector. The log never writes such a sector.
+/// The fill byte for an unreadable sector. The WAL never writes such a sector.
 const UNREADABLE: u8 = 0xff;
 
 /// A view of a file that moves forward.

@@ -1,4 +1,4 @@
-//! Recovery: `inspect` checks a log without changing it, and `RecoveryPlan::carry_out` repairs its end.
+//! Recovery: `inspect` checks a WAL without changing it, and `RecoveryPlan::carry_out` repairs its end.
 //!
 //! A crash can leave these files, none of which contains an acknowledged frame:
 //!
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use crate::fs::{Aligned, FileSystem, OpenMode};
 use crate::model::error::Error;
-use crate::model::types::{Digest, LogId, Position};
+use crate::model::types::{Digest, Position, WalId};
 use crate::wal::local::read_buffer::ReadBuffer;
 use crate::wal::local::sectors::{SECTOR, SECTOR_BYTES, is_zero};
 use crate::wal::local::segment::{FORMAT, FRAMES_AT, Header, HeaderSector, Naming, Segment, error_at};
@@ -21,8 +21,8 @@ use crate::wal::local::tail::{Tail, classify};
 use crate::wal::local::{segment, spares, twins};
 
 /// The state of the walk over all frames.
-pub(super) struct LogWalk {
-    pub(super) log: LogId,
+pub(super) struct WalWalk {
+    pub(super) wal: WalId,
     position: Position,
     pub(super) offset: u64,
     digest: Digest,
@@ -31,11 +31,11 @@ pub(super) struct LogWalk {
     last: Option<(u64, Vec<u8>)>,
 }
 
-/// Reads and checks the whole log; changes nothing.
-pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId) -> Result<RecoveryPlan, Error> {
-    let (segments, unfinished) = find(fs, dir, log)?;
+/// Reads and checks the whole WAL; changes nothing.
+pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, wal: WalId) -> Result<RecoveryPlan, Error> {
+    let (segments, unfinished) = find(fs, dir, wal)?;
     let first = segments.first().ok_or_else(|| Error::corrupt(dir.display().to_string(), "no segment of a log"))?;
-    let mut walk = LogWalk::new(log, first.header.first, first.header.digest);
+    let mut walk = WalWalk::new(wal, first.header.first, first.header.digest);
     let nexts = segments.iter().skip(1).map(Some).chain([None]);
     let mut tail = Tail::Clean;
     for (segment, next) in segments.iter().zip(nexts) {
@@ -53,12 +53,12 @@ pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId) -> Result<Rec
 }
 
 /// The segments with a header, and the newest file if its header was not written, or not whole.
-fn find(fs: &dyn FileSystem, dir: &Path, log: LogId) -> Result<(Vec<Segment>, Option<PathBuf>), Error> {
+fn find(fs: &dyn FileSystem, dir: &Path, wal: WalId) -> Result<(Vec<Segment>, Option<PathBuf>), Error> {
     let mut files = list(fs, dir)?.into_iter().peekable();
     let mut segments = Vec::new();
     while let Some((first, path)) = files.next() {
         let newest = files.peek().is_none();
-        match open_segment(fs, &path, first, log)? {
+        match open_segment(fs, &path, first, wal)? {
             FoundFile::Segment(segment) => segments.push(segment),
             // A torn header can be recognised only if earlier segments determine its intended bytes.
             FoundFile::Corrupt(_) | FoundFile::Blank if newest && !segments.is_empty() => {
@@ -112,20 +112,20 @@ pub(super) enum FoundFile {
 }
 
 /// The segment at `path`.
-pub(super) fn open_segment(fs: &dyn FileSystem, path: &Path, first: Position, log: LogId) -> Result<FoundFile, Error> {
+pub(super) fn open_segment(fs: &dyn FileSystem, path: &Path, first: Position, wal: WalId) -> Result<FoundFile, Error> {
     let file = fs.open(path, OpenMode::ReadWrite).map_err(|error| error_at("opening", path, &error))?;
     let header = match segment::read_header(fs, &*file, path)? {
         None | Some(HeaderSector::Blank) => return Ok(FoundFile::Blank),
         Some(HeaderSector::Valid(header)) => header,
         Some(HeaderSector::Newer(format)) => {
             let reason = format!("{} has format {format}, this version reads up to {FORMAT}", path.display());
-            return Err(Error::newer_log_format(first, &reason));
+            return Err(Error::newer_wal_format(first, &reason));
         }
         Some(HeaderSector::Corrupt(reason)) => return Ok(FoundFile::Corrupt(reason)),
     };
-    if header.log != log {
-        let reason = format!("{} belongs to log {}, expected {log}", path.display(), header.log);
-        return Err(Error::LogMismatch { position: first, reason });
+    if header.wal != wal {
+        let reason = format!("{} belongs to log {}, expected {wal}", path.display(), header.wal);
+        return Err(Error::WalMismatch { position: first, reason });
     }
     if header.first != first {
         return Err(Error::corrupt(file_location(path, 0), format!("the header says position {}", header.first)));
@@ -133,16 +133,16 @@ pub(super) fn open_segment(fs: &dyn FileSystem, path: &Path, first: Position, lo
     Ok(FoundFile::Segment(Segment::found(header, path.to_owned(), file)))
 }
 
-impl LogWalk {
+impl WalWalk {
     /// Starts a walk at `position`; `digest` is the chain's value before that frame.
-    pub(super) fn new(log: LogId, position: Position, digest: Digest) -> LogWalk {
-        LogWalk { log, position, offset: FRAMES_AT, digest, frames: 0, bytes_read: 0, last: None }
+    pub(super) fn new(wal: WalId, position: Position, digest: Digest) -> WalWalk {
+        WalWalk { wal, position, offset: FRAMES_AT, digest, frames: 0, bytes_read: 0, last: None }
     }
 
     /// Checks a segment from its first frame on.
     pub(super) fn segment(&mut self, segment: &Segment, next: Option<&Segment>) -> Result<Tail, Error> {
         self.offset = FRAMES_AT;
-        let mut buffer = LogWalk::whole(segment)?;
+        let mut buffer = WalWalk::whole(segment)?;
         let gap = buffer.get(0, usize::try_from(FRAMES_AT).unwrap_or(0))?.and_then(|space| space.get(512..));
         if gap.is_some_and(|gap| !is_zero(gap)) {
             return Err(Error::corrupt(file_location(&segment.path, 0), "what follows the header is not zero"));
@@ -184,10 +184,10 @@ impl LogWalk {
                 Ok(found) => found,
                 Err(reason) => return Ok(reason),
             };
-            if found.head.log != self.log || found.head.position != self.position {
-                let log = found.head.log;
+            if found.head.wal != self.wal || found.head.position != self.position {
+                let wal = found.head.wal;
                 let position = found.head.position;
-                let reason = format!("frame {position} of log {log}, expected {} of {}", self.position, self.log);
+                let reason = format!("frame {position} of log {wal}, expected {} of {}", self.position, self.wal);
                 return Err(Error::corrupt(file_location(&segment.path, self.offset), reason));
             }
             self.digest = self.digest.chain(&found.bytes);
@@ -218,7 +218,7 @@ impl LogWalk {
     }
 
     fn ended(&self, segment: &Segment, buffer: &mut ReadBuffer) -> Result<Tail, Error> {
-        match classify(buffer, self.offset, self.log, self.position)? {
+        match classify(buffer, self.offset, self.wal, self.position)? {
             Tail::Corrupt { offset, reason } => Err(Error::corrupt(file_location(&segment.path, offset), reason)),
             tail => Ok(tail),
         }
@@ -233,7 +233,7 @@ impl LogWalk {
         if len % SECTOR_BYTES != 0 {
             return corrupt(len, "the file ends within a sector, which no segment ever does");
         }
-        let header = Header::of_new_file(self.log, self.position, self.digest, len, fs.sector_bytes(path));
+        let header = Header::of_new_file(self.wal, self.position, self.digest, len, fs.sector_bytes(path));
         let mut buffer = ReadBuffer::new(file, path, header.layout)?;
         let written = buffer.written_beside(&header)?;
         self.bytes_read += buffer.bytes_read;
@@ -261,7 +261,7 @@ impl LogWalk {
     }
 }
 
-/// The findings and repairs made while opening a log.
+/// The findings and repairs made while opening a WAL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovery {
     /// The good frames.
@@ -278,7 +278,7 @@ pub struct Recovery {
     pub damage: Vec<Error>,
 }
 
-/// A log that passed inspection, and the repairs needed before it is used.
+/// A WAL that passed inspection, and the repairs needed before it is used.
 #[derive(Debug)]
 pub(super) struct RecoveryPlan {
     /// Oldest first, one at least.
@@ -305,13 +305,13 @@ impl RecoveryPlan {
         &self,
         fs: &dyn FileSystem,
         dir: &Path,
-        log: LogId,
+        wal: WalId,
         spare_bytes: u64,
     ) -> Result<Vec<Spare>, Error> {
         for path in &self.remove {
             fs.remove(path).map_err(|error| error_at("removing", path, &error))?;
         }
-        let spares = spares::find(fs, dir, log, spare_bytes)?;
+        let spares = spares::find(fs, dir, wal, spare_bytes)?;
         fs.sync_dir(dir).map_err(|error| error_at("syncing", dir, &error))?;
         let Some(active) = self.segments.last() else { return Ok(spares) };
         failpoint!(CutTail, Err);

@@ -1,4 +1,4 @@
-//! A write to the log that the system has refused without changing anything. The log lives on, and tries again.
+//! A write to the WAL that the system has refused without changing anything. The WAL lives on, and tries again.
 
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -35,7 +35,7 @@ impl WalRefusal {
         self.step == RefusedOperation::NewSegment
     }
 
-    /// True if a flush may help, because it lets the log reuse or remove segments.
+    /// True if a flush may help, because it lets the WAL reuse or remove segments.
     pub(crate) fn lacks_space(&self) -> bool {
         self.kind == ErrorKind::StorageFull
     }

@@ -1,7 +1,7 @@
 //! Repairs a running log whose files somebody has deleted, replaced or truncated.
 //!
-//! A file that has only lost its name is still open, so it is copied back. A file that has lost frames *cuts* the log:
-//! appends answer `Full` until the owner has saved what it needs from memory, and lets the log begin anew.
+//! A file that has only lost its name is still open, so it is copied back. A file that has lost frames *cuts* the WAL:
+//! appends answer `Full` until the owner has saved what it needs from memory, and lets the WAL begin anew.
 
 use std::io;
 use std::path::Path;
@@ -10,15 +10,15 @@ use std::sync::Arc;
 use crate::fs::{File, FileSystem, OpenMode};
 use crate::model::error::Error;
 use crate::model::types::{Digest, Position};
-use crate::wal::local::local_log::{LocalLog, rounded};
+use crate::wal::local::local_wal::{LocalWal, rounded};
 use crate::wal::local::open_files::SETTLE_INTERVAL;
 use crate::wal::local::read_buffer::ReadBuffer;
 use crate::wal::local::segment::{self, FRAMES_AT, HeaderSector, NoSegment, Segment, unless_missing};
-use crate::wal::{AppendError, Log};
+use crate::wal::{AppendError, Wal};
 
 const COPY_BYTES: u64 = 1 << 20;
 
-impl LocalLog {
+impl LocalWal {
     /// True if the next append will check the files. An idle owner should append a frame then.
     #[doc(hidden)]
     pub fn is_suspect(&self) -> bool {
@@ -56,12 +56,12 @@ impl LocalLog {
         Ok(true)
     }
 
-    /// Errors: `Io` if the data directory is lost, which ends the log.
+    /// Errors: `Io` if the data directory is lost, which ends the WAL.
     pub(super) fn check_directory(&mut self) -> Result<(), Error> {
         self.files.check_directory().or_else(|loss| self.fail(loss))
     }
 
-    /// Repairs the log if another thread has asked for that.
+    /// Repairs the WAL if another thread has asked for that.
     pub(super) fn repair_if_suspect(&mut self) -> Result<(), AppendError> {
         if let Some(loss) = self.files.loss() {
             return self.fail(loss).map_err(AppendError::Final);
@@ -76,7 +76,7 @@ impl LocalLog {
         if self.is_cut() { Err(AppendError::Full) } else { Ok(()) }
     }
 
-    /// Copies back each segment that has lost its name, and cuts the log if one has lost frames. Returns true if a file
+    /// Copies back each segment that has lost its name, and cuts the WAL if one has lost frames. Returns true if a file
     /// was not in place. Errors, final: `Io` if the directory is lost, or if no keyspace can stand in for the file.
     pub(super) fn repair(&mut self) -> Result<bool, Error> {
         // The thread that raises a suspicion has waited already.
@@ -179,8 +179,8 @@ pub(super) fn copied_back(path: &Path) -> String {
     format!("{} was deleted, moved or replaced; the store has written it again, and no data is lost", path.display())
 }
 
-/// Gives `path` durably to a copy of an open file of `len` bytes, and opens the copy. A crash leaves the whole copy or a
-/// spare file.
+/// Gives `path` durably to a copy of an open file of `len` bytes, and opens the copy. A crash leaves the whole copy or
+/// a spare file.
 pub(super) fn copy_back(fs: &dyn FileSystem, file: &dyn File, path: &Path, len: u64) -> io::Result<Arc<dyn File>> {
     let dir = path.parent().unwrap_or(Path::new(""));
     let draft = path.with_extension(segment::SPARE_EXTENSION);

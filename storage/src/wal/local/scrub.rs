@@ -6,18 +6,18 @@ use std::sync::Arc;
 
 use crate::fs::{FileSystem, OpenMode};
 use crate::model::error::Error;
-use crate::model::types::{Digest, LogId, Position};
+use crate::model::types::{Digest, Position, WalId};
 use crate::wal::local::read_buffer::ReadBuffer;
 use crate::wal::local::recover;
 use crate::wal::local::recover::file_location;
 use crate::wal::local::segment::{self, FRAMES_AT, HeaderSector, error_at};
 
-/// A walk over the frames of a log, from its first segment to a position that is known to be durable.
+/// A walk over the frames of a WAL, from its first segment to a position that is known to be durable.
 #[derive(Debug)]
-pub(crate) struct LogScrub {
+pub(crate) struct WalScrub {
     fs: Arc<dyn FileSystem>,
     dir: PathBuf,
-    id: LogId,
+    id: WalId,
     at: Option<ScrubCursor>,
     /// The end of the walk: the durable position when the walk began.
     upto: Position,
@@ -37,16 +37,16 @@ struct ScrubCursor {
 
 /// The result of a step.
 #[derive(Debug, Default)]
-pub(crate) struct LogScrubbed {
+pub(crate) struct WalScrubbed {
     pub(crate) frames: u64,
     pub(crate) bytes_read: u64,
-    pub(crate) damage: Vec<LogCorruption>,
+    pub(crate) damage: Vec<WalCorruption>,
     pub(crate) done: bool,
 }
 
-/// A corrupt range of the log.
+/// A corrupt range of the WAL.
 #[derive(Debug)]
-pub(crate) struct LogCorruption {
+pub(crate) struct WalCorruption {
     /// The first affected frame.
     pub(crate) from: Position,
     /// The last frame that may be affected. After a bad frame, the start of the next one is unknown.
@@ -54,15 +54,15 @@ pub(crate) struct LogCorruption {
     pub(crate) error: Error,
 }
 
-impl LogScrub {
-    pub(crate) fn new(fs: Arc<dyn FileSystem>, dir: &Path, id: LogId) -> LogScrub {
-        LogScrub { fs, dir: dir.to_owned(), id, at: None, upto: Position(0) }
+impl WalScrub {
+    pub(crate) fn new(fs: Arc<dyn FileSystem>, dir: &Path, id: WalId) -> WalScrub {
+        WalScrub { fs, dir: dir.to_owned(), id, at: None, upto: Position(0) }
     }
 
     /// Checks about `bytes_max` of frames. The walk ends at the `durable` of its first step. The result lists both
     /// corruption and read errors.
-    pub(crate) fn step(&mut self, durable: Position, bytes_max: usize) -> LogScrubbed {
-        let mut did = LogScrubbed::default();
+    pub(crate) fn step(&mut self, durable: Position, bytes_max: usize) -> WalScrubbed {
+        let mut did = WalScrubbed::default();
         let at = self.at.take();
         if at.is_none() {
             self.upto = durable;
@@ -71,7 +71,7 @@ impl LogScrub {
         match self.walk(at.clone(), upto, bytes_max, &mut did) {
             Ok(on) => self.at = on,
             // This ends the walk; the next walk checks the rest.
-            Err(error) => did.damage.push(LogCorruption { from: at.map_or(Position(0), |at| at.next), upto, error }),
+            Err(error) => did.damage.push(WalCorruption { from: at.map_or(Position(0), |at| at.next), upto, error }),
         }
         did.done = self.at.is_none();
         did
@@ -82,10 +82,10 @@ impl LogScrub {
         at: Option<ScrubCursor>,
         upto: Position,
         bytes_max: usize,
-        did: &mut LogScrubbed,
+        did: &mut WalScrubbed,
     ) -> Result<Option<ScrubCursor>, Error> {
         let names = recover::list(&*self.fs, &self.dir)?;
-        // Skip segments removed since the last step: base contains their changes.
+        // Skip segments removed since the last step: the database file contains their changes.
         let from = at.as_ref().map_or(Position(0), |at| at.segment);
         let mut rest = names.iter().skip_while(|(name, _)| *name < from).peekable();
         let mut at = at.filter(|at| rest.peek().is_some_and(|(name, _)| *name == at.segment));
@@ -109,7 +109,7 @@ impl LogScrub {
         at: Option<ScrubCursor>,
         end: Position,
         bytes_max: usize,
-        did: &mut LogScrubbed,
+        did: &mut WalScrubbed,
     ) -> Result<Walked, Error> {
         let file = match self.fs.open(&path, OpenMode::Read) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Walked::Over(None)),
@@ -124,7 +124,7 @@ impl LogScrub {
                 |reason| {
                     // Without the header, the layout of the frames is unknown.
                     let upto = if layout.is_some() { name } else { Position(end.0.saturating_sub(1)) };
-                    did.damage.push(LogCorruption {
+                    did.damage.push(WalCorruption {
                         from: name,
                         upto,
                         error: Error::corrupt(file_location(&path, 0), reason),
@@ -153,7 +153,7 @@ impl LogScrub {
         mut at: ScrubCursor,
         end: Position,
         bytes_max: usize,
-        did: &mut LogScrubbed,
+        did: &mut WalScrubbed,
     ) -> Result<Walked, Error> {
         while at.next < end {
             if did.bytes_read + buffer.bytes_read >= bytes_max as u64 && did.frames > 0 {
@@ -161,10 +161,10 @@ impl LogScrub {
                 return Ok(Walked::Pause(at));
             }
             let found = buffer.frame(at.offset)?.and_then(|found| {
-                let log = found.head.log;
+                let wal = found.head.wal;
                 let position = found.head.position;
-                let right = log == self.id && position == at.next;
-                if right { Ok(found) } else { Err(format!("frame {position} of log {log}, expected {}", at.next)) }
+                let right = wal == self.id && position == at.next;
+                if right { Ok(found) } else { Err(format!("frame {position} of log {wal}, expected {}", at.next)) }
             });
             match found {
                 Ok(found) => {
@@ -176,7 +176,7 @@ impl LogScrub {
                 Err(reason) => {
                     let error = Error::corrupt(file_location(path, at.offset), reason);
                     let upto = Position(end.0.saturating_sub(1));
-                    did.damage.push(LogCorruption { from: at.next, upto, error });
+                    did.damage.push(WalCorruption { from: at.next, upto, error });
                     at.digest = None;
                     break;
                 }
@@ -189,7 +189,7 @@ impl LogScrub {
     /// Checks a segment's header and returns the digest before its first frame.
     fn header(&self, found: Option<HeaderSector>, name: Position, chain: Option<Digest>) -> Result<Digest, String> {
         match found {
-            Some(HeaderSector::Valid(header)) if header.log == self.id && header.first == name => match chain {
+            Some(HeaderSector::Valid(header)) if header.wal == self.id && header.first == name => match chain {
                 Some(chain) if chain != header.digest => {
                     Err(format!("digest {:?}, the segments before it give {chain:?}", header.digest))
                 }

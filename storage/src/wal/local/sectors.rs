@@ -91,7 +91,7 @@ pub(super) enum SectorKind {
     First,
     /// A frame continues here.
     Next,
-    /// Bytes that the log never wrote.
+    /// Bytes that the WAL never wrote.
     Corrupt,
 }
 

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use crate::fs::{Aligned, File, FileSystem, OpenMode};
 use crate::model::error::Error;
 use crate::model::fields::Fields;
-use crate::model::types::{Digest, LogId, Position};
+use crate::model::types::{Digest, Position, WalId};
 use crate::wal::local::refusal::{RefusedOperation, WalRefusal, is_refusal};
 use crate::wal::local::sectors::{BLOCK, BLOCK_BYTES, Layout, SECTOR, SECTOR_BYTES, TAG_HEADER, Unit, Use, is_zero};
 
@@ -81,7 +81,7 @@ impl Naming {
 /// The header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
-    pub(super) log: LogId,
+    pub(super) wal: WalId,
     pub(super) first: Position,
     /// The chain's value before the first frame.
     pub(super) digest: Digest,
@@ -166,8 +166,8 @@ pub(super) fn read_header(fs: &dyn FileSystem, file: &dyn File, path: &Path) -> 
 
 impl Header {
     /// `sector_bytes` is the disk's physical sector size.
-    pub(super) fn of_new_file(log: LogId, first: Position, digest: Digest, len: u64, sector_bytes: u64) -> Header {
-        Header { log, first, digest, len, layout: Layout::suiting(sector_bytes, Use::FIRST) }
+    pub(super) fn of_new_file(wal: WalId, first: Position, digest: Digest, len: u64, sector_bytes: u64) -> Header {
+        Header { wal, first, digest, len, layout: Layout::suiting(sector_bytes, Use::FIRST) }
     }
 
     pub(super) fn format(&self) -> u16 {
@@ -190,7 +190,7 @@ impl Header {
         bytes.extend_from_slice(&self.format().to_le_bytes());
         bytes.extend_from_slice(&spacing.to_le_bytes());
         bytes.extend_from_slice(&number.to_le_bytes());
-        bytes.extend_from_slice(&self.log.0.to_le_bytes());
+        bytes.extend_from_slice(&self.wal.0.to_le_bytes());
         bytes.extend_from_slice(&self.first.0.to_le_bytes());
         bytes.extend_from_slice(&self.digest.0);
         bytes.extend_from_slice(&self.len.to_le_bytes());
@@ -244,9 +244,9 @@ fn decode(sector: &[u8]) -> Result<HeaderSector, Error> {
     let Some(layout) = layout.filter(|_| is_zero(padding)) else {
         return corrupt("the header has an invalid field or padding");
     };
-    let log = LogId(rest.le_u64()?);
+    let wal = WalId(rest.le_u64()?);
     let first = Position(rest.le_u64()?);
-    Ok(HeaderSector::Valid(Header { log, first, digest: Digest(rest.array()?), len: rest.le_u64()?, layout }))
+    Ok(HeaderSector::Valid(Header { wal, first, digest: Digest(rest.array()?), len: rest.le_u64()?, layout }))
 }
 
 /// Creates and allocates a segment, and makes its header and name durable. A crash leaves either a valid empty segment,

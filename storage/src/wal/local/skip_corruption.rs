@@ -1,32 +1,32 @@
-//! Opens a log past corruption in frames that base already contains.
+//! Opens a WAL past corruption in frames that database file already contains.
 //!
-//! Frames up to the position of base are no longer needed, but all later frames are. The offset of the first needed
-//! frame must be certain, or acknowledged data could be mistaken for the end of the log. The offset comes from the
-//! intact header of either that frame or the one before it. Client data can never be mistaken for a frame's first
-//! sector.
+//! Frames up to the position of the database file are no longer needed, but all later frames are. The offset of the
+//! first needed frame must be certain, or acknowledged data could be mistaken for the end of the WAL. The offset comes
+//! from the intact header of either that frame or the one before it. Client data can never be mistaken for a frame's
+//! first sector.
 
 use std::path::{Path, PathBuf};
 
 use crate::fs::{FileSystem, OpenMode};
 use crate::model::error::Error;
-use crate::model::types::{Digest, LogId, Position};
+use crate::model::types::{Digest, Position, WalId};
 use crate::wal::local::read_buffer::ReadBuffer;
-use crate::wal::local::recover::{FoundFile, LogWalk, RecoveryPlan, file_location, list, open_segment};
+use crate::wal::local::recover::{FoundFile, RecoveryPlan, WalWalk, file_location, list, open_segment};
 use crate::wal::local::sectors::{Layout, SECTOR, SECTOR_BYTES, SectorKind};
 use crate::wal::local::segment::{self, FRAMES_AT, Header, HeaderSector, Segment, error_at};
 use crate::wal::local::tail::Tail;
 use crate::wal::local::twins;
 
-/// The position up to which base contains the log.
+/// The position up to which the database file contains the WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Held {
-    /// The last frame that is in base.
+    /// The last frame that is in the database file.
     pub position: Position,
     /// The chain's value after that frame.
     pub digest: Digest,
 }
 
-/// The start of the usable part of a log with corrupt older frames.
+/// The start of the usable part of a WAL with corrupt older frames.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Begin {
     pub(super) first: Position,
@@ -36,7 +36,7 @@ pub(super) struct Begin {
     pub(super) offset: u64,
 }
 
-/// The part of the log after the position of base.
+/// The part of the WAL after the position of the database file.
 pub(super) struct Behind {
     /// The recovery plan for the intact frames.
     pub(super) plan: RecoveryPlan,
@@ -45,9 +45,9 @@ pub(super) struct Behind {
     pub(super) stop: Option<Error>,
 }
 
-/// Inspects the log after `held`; changes nothing. `damage` is the error from inspecting the whole log. Errors:
-/// `Corrupt` if the log starts too late to continue `held`; `Io`, `LogMismatch`.
-pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId, held: Held, damage: Error) -> Result<Behind, Error> {
+/// Inspects the WAL after `held`; changes nothing. `damage` is the error from inspecting the whole WAL. Errors:
+/// `Corrupt` if the WAL starts too late to continue `held`; `Io`, `WalMismatch`.
+pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, wal: WalId, held: Held, damage: Error) -> Result<Behind, Error> {
     let names = list(fs, dir)?;
     let next = held.position.next();
     let Some(older) = names.partition_point(|(first, _)| *first <= next).checked_sub(1) else { return Err(damage) };
@@ -55,15 +55,15 @@ pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId, held: Held, d
     let mut superseded = Vec::new();
     for (first, path) in names.iter().take(older) {
         // `twins::check` meets an error again, and a salvage can go on.
-        if twins::is_superseded(fs, path, *first, log) == Ok(true) {
+        if twins::is_superseded(fs, path, *first, wal) == Ok(true) {
             superseded.push(path.clone());
         } else {
-            segments.push(old_segment(fs, path, *first, log)?);
+            segments.push(old_segment(fs, path, *first, wal)?);
         }
     }
 
-    let (needed, unfinished, unreadable) = needed(fs, log, names.get(older..).unwrap_or_default())?;
-    let mut walk = LogWalk::new(log, next, held.digest);
+    let (needed, unfinished, unreadable) = needed(fs, wal, names.get(older..).unwrap_or_default())?;
+    let mut walk = WalWalk::new(wal, next, held.digest);
     let mut begin = Begin { first: next, digest: held.digest, segment: next, offset: FRAMES_AT };
     let mut tail = Tail::Clean;
     let mut stop = None;
@@ -105,18 +105,18 @@ pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId, held: Held, d
     Ok(Behind { plan, begin, stop })
 }
 
-/// Returns the segments with frames that base lacks, the newest file if it has no header yet, and the error of a
-/// segment that cannot be opened.
+/// Returns the segments with frames that database file lacks, the newest file if it has no header yet, and the error of
+/// a segment that cannot be opened.
 #[expect(clippy::type_complexity, reason = "three things that one walk over names finds")]
 fn needed(
     fs: &dyn FileSystem,
-    log: LogId,
+    wal: WalId,
     names: &[(Position, PathBuf)],
 ) -> Result<(Vec<Segment>, Option<PathBuf>, Option<Error>), Error> {
     let mut segments = Vec::new();
     for file in names {
         let (first, path) = file.clone();
-        match open_segment(fs, &path, first, log) {
+        match open_segment(fs, &path, first, wal) {
             Ok(FoundFile::Segment(segment)) => segments.push(segment),
             Ok(_) if Some(file) == names.last() && !segments.is_empty() => return Ok((segments, Some(path), None)),
             Ok(FoundFile::Blank) => {
@@ -133,26 +133,26 @@ fn needed(
 }
 
 fn from_footing(
-    walk: &mut LogWalk,
+    walk: &mut WalWalk,
     begin: &mut Begin,
     segment: &Segment,
     after: Option<&Segment>,
 ) -> Result<Tail, Error> {
-    let mut buffer = LogWalk::whole(segment)?;
+    let mut buffer = WalWalk::whole(segment)?;
     begin.segment = segment.header.first;
-    begin.offset = footing(&mut buffer, segment, walk.log, begin.first)?;
+    begin.offset = footing(&mut buffer, segment, walk.wal, begin.first)?;
     walk.offset = begin.offset;
     walk.rest(segment, after, buffer)
 }
 
 /// Opens a segment that contains no needed frame, so that a later trim removes it.
-fn old_segment(fs: &dyn FileSystem, path: &Path, first: Position, log: LogId) -> Result<Segment, Error> {
+fn old_segment(fs: &dyn FileSystem, path: &Path, first: Position, wal: WalId) -> Result<Segment, Error> {
     let file = fs.open(path, OpenMode::ReadWrite).map_err(|error| error_at("opening", path, &error))?;
     let len = file.len().map_err(|error| error_at("measuring", path, &error))?;
     let header = match segment::read_header(fs, &*file, path)? {
-        Some(HeaderSector::Valid(header)) if header.log == log && header.first == first => header,
+        Some(HeaderSector::Valid(header)) if header.wal == wal && header.first == first => header,
         // Use format 1, so that the file is never reused.
-        _ => Header { log, first, digest: Digest::default(), len, layout: Layout::Tagged },
+        _ => Header { wal, first, digest: Digest::default(), len, layout: Layout::Tagged },
     };
     Ok(Segment::found(header, path.to_owned(), file))
 }
@@ -161,7 +161,7 @@ fn old_segment(fs: &dyn FileSystem, path: &Path, first: Position, log: LogId) ->
 ///
 /// Examines every sector, even inside frames of known length: a misplaced header gives a wrong end, and the wanted
 /// frame may start before that end.
-fn footing(buffer: &mut ReadBuffer, segment: &Segment, log: LogId, wanted: Position) -> Result<u64, Error> {
+fn footing(buffer: &mut ReadBuffer, segment: &Segment, wal: WalId, wanted: Position) -> Result<u64, Error> {
     let layout = segment.header.layout;
     let mut at = FRAMES_AT;
     // The position and offset of the next frame, according to the last intact header.
@@ -173,7 +173,7 @@ fn footing(buffer: &mut ReadBuffer, segment: &Segment, log: LogId, wanted: Posit
         };
         if layout.kind(sector) == SectorKind::First
             && let Ok(head) = buffer.head(at)?
-            && head.log == log
+            && head.wal == wal
             && head.position >= next.0
         {
             if head.position >= wanted {

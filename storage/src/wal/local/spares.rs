@@ -1,14 +1,14 @@
 //! Files that were segments, kept to become segments again.
 //!
 //! Overwriting used blocks changes no file system metadata, so a sync waits only for the disk. Writing new blocks, even
-//! allocated ones, forces a journal commit, which waits for other pending writes such as a flush of base.
+//! allocated ones, forces a journal commit, which waits for other pending writes such as a flush of the database file.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::fs::{FileSystem, OpenMode};
 use crate::model::error::Error;
-use crate::model::types::{Digest, LogId, Position};
+use crate::model::types::{Digest, Position, WalId};
 use crate::wal::local::refusal::is_refusal;
 use crate::wal::local::sectors::{Layout, Use};
 use crate::wal::local::segment::{self, Header, HeaderSector, Naming, NoSegment, Segment, error_at, unless_missing};
@@ -29,7 +29,7 @@ pub(super) struct Spare {
 pub(super) fn retire(fs: &dyn FileSystem, dir: &Path, segment: &Segment) -> io::Result<Option<Spare>> {
     let Some(next) = next_use(&segment.header) else { return Ok(None) };
     let path = dir.join(segment::spare_name(segment.header.first));
-    // A copy in two passes has the file under both names, and the log knows the spare one already.
+    // A copy in two passes has the file under both names, and the WAL knows the spare one already.
     if fs.metadata(&path)?.is_some() {
         return Ok(None);
     }
@@ -44,7 +44,7 @@ pub(super) fn take(
     fs: &dyn FileSystem,
     dir: &Path,
     spare: Spare,
-    (log, first, digest): (LogId, Position, Digest),
+    (wal, first, digest): (WalId, Position, Digest),
     naming: Naming,
 ) -> Result<Option<Segment>, NoSegment> {
     let Spare { path, len, next, written } = spare;
@@ -59,21 +59,21 @@ pub(super) fn take(
         return Spare { path, len, next, written }.remove(fs).map(|()| None).map_err(NoSegment::Failed);
     }
 
-    let header = Header { log, first, digest, len, layout: Layout::suiting(fs.sector_bytes(dir), next) };
+    let header = Header { wal, first, digest, len, layout: Layout::suiting(fs.sector_bytes(dir), next) };
     let segment = Segment { header, path, file, written };
     segment.write_header().map_err(NoSegment::Failed)?;
     segment.take_name(fs, dir, naming).map(Some)
 }
 
 /// Finds the valid spare files of at least `len_min` bytes that an earlier process left. Removes all other spare files.
-pub(super) fn find(fs: &dyn FileSystem, dir: &Path, log: LogId, len_min: u64) -> Result<Vec<Spare>, Error> {
+pub(super) fn find(fs: &dyn FileSystem, dir: &Path, wal: WalId, len_min: u64) -> Result<Vec<Spare>, Error> {
     let mut spares = Vec::new();
     for name in fs.list(dir).map_err(|error| error_at("listing", dir, &error))? {
         if !segment::is_spare_name(&name) {
             continue;
         }
         let path = dir.join(name);
-        match known(fs, &path, log)? {
+        match known(fs, &path, wal)? {
             Some(spare) if spare.len >= len_min => spares.push(spare),
             _ => fs.remove(&path).map_err(|error| error_at("removing", &path, &error))?,
         }
@@ -81,11 +81,11 @@ pub(super) fn find(fs: &dyn FileSystem, dir: &Path, log: LogId, len_min: u64) ->
     Ok(spares)
 }
 
-fn known(fs: &dyn FileSystem, path: &Path, log: LogId) -> Result<Option<Spare>, Error> {
+fn known(fs: &dyn FileSystem, path: &Path, wal: WalId) -> Result<Option<Spare>, Error> {
     let file = fs.open(path, OpenMode::Read).map_err(|error| error_at("opening", path, &error))?;
     let len = file.len().map_err(|error| error_at("measuring", path, &error))?;
     let Some(HeaderSector::Valid(header)) = segment::read_header(fs, &*file, path)? else { return Ok(None) };
-    let next = next_use(&header).filter(|_| header.log == log && header.len == len);
+    let next = next_use(&header).filter(|_| header.wal == wal && header.len == len);
     Ok(next.map(|next| Spare { path: path.to_owned(), len, next, written: len }))
 }
 

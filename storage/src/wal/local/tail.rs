@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::model::error::Error;
-use crate::model::types::{LogId, Position};
+use crate::model::types::{Position, WalId};
 use crate::wal::frame::{LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
 use crate::wal::local::read_buffer::ReadBuffer;
 use crate::wal::local::sectors::{BLOCK_BYTES, SECTOR, SECTOR_BYTES, SectorKind};
@@ -34,7 +34,7 @@ pub(super) enum Tail {
 ///
 /// A 4096-byte physical sector may be destroyed while it is written; it then counts as missing. Corruption across all
 /// 4096 bytes looks the same. Corruption of a bit, a byte or one 512-byte sector does not.
-pub(super) fn classify(buffer: &mut ReadBuffer, offset: u64, log: LogId, position: Position) -> Result<Tail, Error> {
+pub(super) fn classify(buffer: &mut ReadBuffer, offset: u64, wal: WalId, position: Position) -> Result<Tail, Error> {
     let layout = buffer.layout;
     let Some(sector) = buffer.get(offset, SECTOR)? else { return Ok(Tail::Clean) };
     let kind = layout.kind(sector);
@@ -42,7 +42,7 @@ pub(super) fn classify(buffer: &mut ReadBuffer, offset: u64, log: LogId, positio
     let reach = match kind {
         SectorKind::Corrupt if buffer.is_lost(offset)? => offset + layout.stretch(longest) as u64,
         SectorKind::Blank => offset + layout.stretch(longest) as u64,
-        SectorKind::First => match reach(buffer, offset, log, position)? {
+        SectorKind::First => match reach(buffer, offset, wal, position)? {
             Ok(reach) => reach,
             Err(reason) => return Ok(Tail::Corrupt { offset, reason }),
         },
@@ -53,14 +53,14 @@ pub(super) fn classify(buffer: &mut ReadBuffer, offset: u64, log: LogId, positio
 
 /// The offset at which the frame would end. Its first sector was written and contains the whole header, so the header
 /// must be valid.
-fn reach(buffer: &mut ReadBuffer, offset: u64, log: LogId, position: Position) -> Result<Result<u64, String>, Error> {
+fn reach(buffer: &mut ReadBuffer, offset: u64, wal: WalId, position: Position) -> Result<Result<u64, String>, Error> {
     let head = match buffer.head(offset)? {
         Ok(head) => head,
         Err(reason) => return Ok(Err(reason)),
     };
     let reach = offset + buffer.layout.filled(head.len) as u64;
-    Ok(if head.log != log || head.position != position {
-        Err(format!("a frame of log {} at position {}, expected {log} and {position}", head.log, head.position))
+    Ok(if head.wal != wal || head.position != position {
+        Err(format!("a frame of log {} at position {}, expected {wal} and {position}", head.wal, head.position))
     } else if reach > buffer.len {
         Err(format!("a frame of {} bytes does not fit into the segment", head.len))
     } else {

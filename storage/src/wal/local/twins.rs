@@ -2,13 +2,14 @@
 //!
 //! A segment becomes a value file after its last frame, so the value file is right, and the segment is an older copy of
 //! it. That is checked frame by frame, because the copy of the value file may have been interrupted. Without its value
-//! file, such a segment ends before values that base points to.
+//! file, such a segment ends before values that database file points to.
 //!
 //! A copy in two passes without `rsync --delete` makes such a mixture:
 //!
 //! - It has every file of the later moment, and leftovers of the earlier one. A single node warns, and removes the
 //!   leftovers. A member treats a gap in its WAL as corruption.
-//! - It has `N.seg` beside `N.val`. The start keeps `N.val` if that has every frame of `N.seg`, and is refused otherwise.
+//! - It has `N.seg` beside `N.val`. The start keeps `N.val` if that has every frame of `N.seg`, and is refused
+//!   otherwise.
 //! - It has an older `N.seg`, but not its later version. The start is refused if large values are missing, and warns
 //!   otherwise.
 //! - An older copy was laid over a newer directory. The start is refused, unless the WAL continues the database file
@@ -18,8 +19,8 @@ use std::path::{Path, PathBuf};
 
 use crate::fs::FileSystem;
 use crate::model::error::Error;
-use crate::model::types::{Digest, LogId, Position};
-use crate::wal::local::LocalLog;
+use crate::model::types::{Digest, Position, WalId};
+use crate::wal::local::LocalWal;
 use crate::wal::local::read_buffer::ReadBuffer;
 use crate::wal::local::recover::{FoundFile, open_segment};
 use crate::wal::local::sectors;
@@ -28,16 +29,16 @@ use crate::wal::local::tail::{Tail, classify};
 use crate::wal::local::value_files::RETIRED;
 
 /// True if a value file has the segment's number and all of its frames. Errors: `Corrupt` if it lacks some; `Io`.
-pub(super) fn is_superseded(fs: &dyn FileSystem, path: &Path, first: Position, log: LogId) -> Result<bool, Error> {
+pub(super) fn is_superseded(fs: &dyn FileSystem, path: &Path, first: Position, wal: WalId) -> Result<bool, Error> {
     let Some(twin) = twin_of(fs, path)? else { return Ok(false) };
-    let FoundFile::Segment(values) = open_segment(fs, &twin, first, log)? else {
+    let FoundFile::Segment(values) = open_segment(fs, &twin, first, wal)? else {
         return Err(mixture(&twin, "it has no header"));
     };
     if ReadBuffer::of(&values)?.len < values.header.len {
         return Err(mixture(&twin, "it is cut short"));
     }
 
-    if intact_frames(fs, &twin, first, log)?.starts_with(&intact_frames(fs, path, first, log)?) {
+    if intact_frames(fs, &twin, first, wal)?.starts_with(&intact_frames(fs, path, first, wal)?) {
         return Ok(true);
     }
     Err(mixture(&twin, &format!("it lacks frames that {} has", path.display())))
@@ -47,7 +48,7 @@ pub(super) fn is_superseded(fs: &dyn FileSystem, path: &Path, first: Position, l
 pub(super) fn check(fs: &dyn FileSystem, segments: &[Segment]) -> Result<(), Error> {
     let Some((newest, older)) = segments.split_last() else { return Ok(()) };
     for segment in older {
-        is_superseded(fs, &segment.path, segment.header.first, segment.header.log)?;
+        is_superseded(fs, &segment.path, segment.header.first, segment.header.wal)?;
     }
 
     match twin_of(fs, &newest.path)? {
@@ -56,9 +57,9 @@ pub(super) fn check(fs: &dyn FileSystem, segments: &[Segment]) -> Result<(), Err
     }
 }
 
-impl LocalLog {
-    /// Refuses an older copy of a segment whose later version is missing. `last_value` has the offset of the last value in a
-    /// segment that base points to. Errors: `Corrupt`, `Io`.
+impl LocalWal {
+    /// Refuses an older copy of a segment whose later version is missing. `last_value` has the offset of the last value
+    /// in a segment that database file points to. Errors: `Corrupt`, `Io`.
     pub(crate) fn check_reach(&self, last_value: impl Fn(Position) -> Option<u64>) -> Result<(), Error> {
         let Some((_, older)) = self.segments.split_last() else { return Ok(()) };
         for segment in older {
@@ -87,7 +88,7 @@ fn end_of_writing(segment: &Segment) -> Result<Option<u64>, Error> {
         offset = frame.next;
     }
 
-    let tail = classify(&mut buffer, offset, segment.header.log, position)?;
+    let tail = classify(&mut buffer, offset, segment.header.wal, position)?;
     let is_corrupt = buffer.len < segment.header.len || matches!(tail, Tail::Corrupt { .. });
     Ok((!is_corrupt).then_some(offset))
 }
@@ -99,8 +100,8 @@ fn twin_of(fs: &dyn FileSystem, segment: &Path) -> Result<Option<PathBuf>, Error
 }
 
 /// The digest of each frame before the first corruption.
-fn intact_frames(fs: &dyn FileSystem, path: &Path, first: Position, log: LogId) -> Result<Vec<Digest>, Error> {
-    let FoundFile::Segment(segment) = open_segment(fs, path, first, log)? else { return Ok(Vec::new()) };
+fn intact_frames(fs: &dyn FileSystem, path: &Path, first: Position, wal: WalId) -> Result<Vec<Digest>, Error> {
+    let FoundFile::Segment(segment) = open_segment(fs, path, first, wal)? else { return Ok(Vec::new()) };
     let mut buffer = ReadBuffer::of(&segment)?;
     let mut digests = Vec::new();
     let mut offset = FRAMES_AT;

@@ -1,7 +1,7 @@
 //! Value files: segments that keep large values, which are then written only once.
 //!
-//! Base pins the segments that its rows point into. The log does not reuse a pinned segment: it renames `N.seg` to
-//! `N.val`, and forgets the file. The file is removed once no commit and no reader pins it.
+//! The database file pins the segments that its rows point into. The WAL does not reuse a pinned segment: it renames
+//! `N.seg` to `N.val`, and forgets the file. The file is removed once no commit and no reader pins it.
 //!
 //! After a crash around that rename, a start reads the file under either name. It removes a value file that no row
 //! refers to.
@@ -9,8 +9,8 @@
 //! A running keyspace holds value files open, as far as it has descriptors. So it can write one again that somebody has
 //! deleted.
 //!
-//! The server keeps up to `min(4096, (N − 1024) ÷ 16)` value files open, where N is the hard limit of open files. That is
-//! none with a limit of 1,024, and 4,032 with 65,536. The library keeps up to 64 open.
+//! The server keeps up to `min(4096, (N − 1024) ÷ 16)` value files open, where N is the hard limit of open files. That
+//! is none with a limit of 1,024, and 4,032 with 65,536. The library keeps up to 64 open.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -44,7 +44,7 @@ pub(crate) struct SegmentPin {
 }
 
 impl SegmentPin {
-    /// True once the segment has left the log, under a durable new name.
+    /// True once the segment has left the WAL, under a durable new name.
     pub(crate) fn is_retired(&self) -> bool {
         self.retired.load(SeqCst)
     }
@@ -76,7 +76,7 @@ pub(crate) struct ValueFiles {
 }
 
 impl ValueFiles {
-    /// Those of the log in `dir`.
+    /// Those of the WAL in `dir`.
     pub(crate) fn within(fs: &Arc<dyn FileSystem>, dir: PathBuf) -> Arc<ValueFiles> {
         Arc::new(ValueFiles {
             fs: Arc::clone(fs),
@@ -88,7 +88,7 @@ impl ValueFiles {
         })
     }
 
-    /// The segments of the log that keeps these files.
+    /// The segments of the WAL that keeps these files.
     pub(crate) fn open_files(&self) -> &Arc<OpenFiles> {
         &self.open_files
     }
@@ -121,7 +121,7 @@ impl ValueFiles {
         self.dir.join(Naming::Current.name(segment)).with_extension(RETIRED)
     }
 
-    /// Takes a segment out of the log if it is pinned.
+    /// Takes a segment out of the WAL if it is pinned.
     pub(super) fn retire(&self, segment: &Segment) -> io::Result<bool> {
         let first = segment.header.first;
         let path = self.retired_path(first);
@@ -146,7 +146,7 @@ impl ValueFiles {
         let first = segment.header.first;
         // The start has checked that too, so a segment that became corrupt since loses nothing.
         if segment.is_in_place()
-            && !twins::is_superseded(&*self.fs, &segment.path, first, segment.header.log).map_err(io::Error::other)?
+            && !twins::is_superseded(&*self.fs, &segment.path, first, segment.header.wal).map_err(io::Error::other)?
         {
             return Err(ErrorKind::NotFound.into());
         }
@@ -174,8 +174,8 @@ impl ValueFiles {
                 pins.entry(segment).or_default().retired.store(true, SeqCst);
             }
         }
-        let is_in_log = |segment| Naming::ALL.iter().any(|naming| names.contains(&naming.name(segment)));
-        let lost = pins.iter().find(|(segment, pin)| !pin.is_retired() && !is_in_log(**segment));
+        let is_in_wal = |segment| Naming::ALL.iter().any(|naming| names.contains(&naming.name(segment)));
+        let lost = pins.iter().find(|(segment, pin)| !pin.is_retired() && !is_in_wal(**segment));
         lost.map_or(Ok(()), |(segment, _)| Err(self.missing(*segment)))
     }
 
@@ -264,8 +264,8 @@ impl ValueFiles {
         Ok(!retired.is_empty())
     }
 
-    /// Reads `len` bytes of frames into the page cache, which the log's writes bypass. Each step ends before the next
-    /// begins, so that an fsync of the log waits for one step at most. `step_bytes` gives `None` for all the rest.
+    /// Reads `len` bytes of frames into the page cache, which the WAL's writes bypass. Each step ends before the next
+    /// begins, so that an fsync of the WAL waits for one step at most. `step_bytes` gives `None` for all the rest.
     pub(crate) fn prefetch(&self, from: ValueLocation, len: usize, step_bytes: impl Fn() -> Option<u64>) {
         let (mut offset, stretch) = sectors::stretch_of_data(from.offset, len);
         let end = offset + stretch as u64;
@@ -302,7 +302,7 @@ impl ValueFiles {
         self.open_by_name(segment).inspect(|open| pin.keep(open))
     }
 
-    /// Prefers a file that is open already, because it may have lost its name. The log holds it first, then its pin.
+    /// Prefers a file that is open already, because it may have lost its name. The WAL holds it first, then its pin.
     fn open(&self, segment: Position) -> Result<Arc<OpenSegment>, Error> {
         if let Some(Segment { path, file, .. }) = self.open_files.segment(segment) {
             return Ok(Arc::new(OpenSegment { segment, path, file }));
@@ -324,7 +324,7 @@ impl ValueFiles {
         Err(self.missing(segment))
     }
 
-    /// Base does not record whether the segment was retired, so the error has both names.
+    /// The database file does not record whether the segment was retired, so the error has both names.
     fn missing(&self, segment: Position) -> Error {
         let name = Naming::Current.name(segment);
         let retired = Path::new(&name).with_extension(RETIRED);

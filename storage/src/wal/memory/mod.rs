@@ -8,20 +8,20 @@ use bytes::Bytes;
 use crate::fs::sim::Prng;
 use crate::locks::lock;
 use crate::model::error::Error;
-use crate::model::types::{Digest, LogId, Position};
+use crate::model::types::{Digest, Position, WalId};
 use crate::wal::frame::{Frame, FrameBuffer, MAX_FRAME_LEN};
-use crate::wal::{AppendError, Log, StoredFrame};
+use crate::wal::{AppendError, StoredFrame, Wal};
 
 /// A log in memory. Clones share one log, so it survives a simulated restart.
 #[derive(Clone, Debug)]
-pub struct MemoryLog {
+pub struct MemoryWal {
     shared: Arc<Mutex<SharedLog>>,
 }
 
-impl MemoryLog {
+impl MemoryWal {
     /// An empty log that begins at position 1.
-    pub fn new(id: LogId) -> MemoryLog {
-        MemoryLog { shared: Arc::new(Mutex::new(SharedLog::new(id))) }
+    pub fn new(id: WalId) -> MemoryWal {
+        MemoryWal { shared: Arc::new(Mutex::new(SharedLog::new(id))) }
     }
 
     /// Plays a trick on the next append that has none yet.
@@ -78,8 +78,8 @@ impl MemoryLog {
     }
 }
 
-impl Log for MemoryLog {
-    fn id(&self) -> LogId {
+impl Wal for MemoryWal {
+    fn id(&self) -> WalId {
         self.lock().id
     }
 
@@ -117,7 +117,7 @@ impl Log for MemoryLog {
         shared.tick();
         let Some(skip) = from.0.checked_sub(shared.first.0) else {
             let reason = format!("it was trimmed, the log begins at {}", shared.first);
-            return Err(Error::LogMismatch { position: from, reason });
+            return Err(Error::WalMismatch { position: from, reason });
         };
         let mut frames = Vec::new();
         let mut position = from;
@@ -176,7 +176,7 @@ pub enum Trick {
 
 #[derive(Debug)]
 pub(super) struct SharedLog {
-    pub(super) id: LogId,
+    pub(super) id: WalId,
     pub(super) first: Position,
     pub(super) before_first: Digest,
     pub(super) frames: VecDeque<Bytes>,
@@ -190,7 +190,7 @@ pub(super) struct SharedLog {
 }
 
 impl SharedLog {
-    pub(super) fn new(id: LogId) -> SharedLog {
+    pub(super) fn new(id: WalId) -> SharedLog {
         SharedLog {
             id,
             first: Position(1),
@@ -287,7 +287,7 @@ pub(super) fn decoded(bytes: &Bytes) -> Frame {
 }
 
 /// Encodes the same header and records for another position.
-pub(super) fn stamped(frame: &Frame, id: LogId, position: Position) -> Bytes {
+pub(super) fn stamped(frame: &Frame, id: WalId, position: Position) -> Bytes {
     let mut buffer = FrameBuffer::new(&frame.header);
     for record in &frame.records {
         buffer.push(record.kind, |payload| payload.extend_from_slice(&record.payload));

@@ -1,4 +1,4 @@
-//! Damage in front of what base holds is passed over, damage in what it lacks never is.
+//! Damage in front of what the database file holds is passed over, damage in what it lacks never is.
 
 use std::sync::Arc;
 
@@ -7,21 +7,21 @@ use crate::fs::FileSystem;
 use crate::fs::sim::{Prng, SimFs};
 use crate::model::error::Error;
 use crate::model::types::{Digest, Position};
-use crate::wal::{Held, LocalLog, Log};
+use crate::wal::{Held, LocalWal, Wal};
 
 const LENGTHS: [usize; 12] = [700, 3000, 0, 1500, 6000, 300, 2000, 100, 4000, 10, 2500, 900];
 
-/// What base would hold with everything up to a position.
+/// What the database file would hold with everything up to a position.
 fn held(bench: &Bench, position: u64) -> Held {
     let frames = bench.acknowledged.iter().take(position as usize);
     Held { position: Position(position), digest: frames.fold(Digest::default(), |chain, bytes| chain.chain(bytes)) }
 }
 
-fn open_behind(disk: &SimFs, held: Held) -> Result<LocalLog, Error> {
+fn open_behind(disk: &SimFs, held: Held) -> Result<LocalWal, Error> {
     match open(disk) {
         Err(damage) => {
             let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
-            LocalLog::open_behind(fs, dir(), ID, SEGMENT, (held, damage))
+            LocalWal::open_behind(fs, dir(), ID, SEGMENT, (held, damage))
         }
         sound => sound,
     }
@@ -41,31 +41,32 @@ fn places(bench: &Bench) -> Vec<(usize, u64)> {
     bench.acknowledged.iter().map(place).collect()
 }
 
-/// Everything that base lacks is there, what it holds is not offered, and the log goes on, also at the next start.
+/// Everything that database file lacks is there, what it holds is not offered, and the WAL goes on, also at the next
+/// start.
 fn check(disk: &SimFs, bench: &Bench, held: Held) {
-    let mut log = open_behind(disk, held).unwrap();
+    let mut wal = open_behind(disk, held).unwrap();
     let next = held.position.next();
     let lacking = &bench.acknowledged[held.position.0 as usize..];
-    let frames = log.read(next, usize::MAX).unwrap();
+    let frames = wal.read(next, usize::MAX).unwrap();
     assert!(frames.iter().map(|frame| &frame.bytes).eq(lacking), "{held:?}");
-    assert_eq!(log.end().0, bench.acknowledged.len() as u64 + 1);
-    if !log.recovery().damage.is_empty() {
-        assert_eq!((log.first(), log.digest_near(next)), (next, Some((next, held.digest))));
-        assert!(matches!(log.read(Position(1), 1), Err(Error::LogMismatch { .. })));
+    assert_eq!(wal.end().0, bench.acknowledged.len() as u64 + 1);
+    if !wal.recovery().damage.is_empty() {
+        assert_eq!((wal.first(), wal.digest_near(next)), (next, Some((next, held.digest))));
+        assert!(matches!(wal.read(Position(1), 1), Err(Error::WalMismatch { .. })));
     }
-    let mut digest = log.recovery().digest;
+    let mut digest = wal.recovery().digest;
     for number in 0..9 {
-        let mut frame = frame(log.end().0, 1, 3000);
-        let position = log.append(&mut frame, digest).unwrap();
+        let mut frame = frame(wal.end().0, 1, 3000);
+        let position = wal.append(&mut frame, digest).unwrap();
         digest = digest.chain(frame.stamp(ID, position));
-        assert_eq!(log.read(position, usize::MAX).unwrap().len(), 1, "frame {number} behind the damage");
+        assert_eq!(wal.read(position, usize::MAX).unwrap().len(), 1, "frame {number} behind the damage");
     }
-    let end = log.end();
-    drop(log);
+    let end = wal.end();
+    drop(wal);
     let mut again = open_behind(disk, held).unwrap();
     assert_eq!((again.end(), again.recovery().digest), (end, digest));
     assert_eq!(again.read(next, usize::MAX).unwrap().len() as u64, end.0 - next.0);
-    // Base has it all: the damaged segments go.
+    // The database file has it all: the damaged segments go.
     release_all(&mut again, end, digest).unwrap();
     assert_eq!(disk.files().len(), 1);
     assert!(again.first() > next);
@@ -74,7 +75,7 @@ fn check(disk: &SimFs, bench: &Bench, held: Held) {
 }
 
 #[test]
-fn a_flipped_bit_matters_only_above_what_base_holds() {
+fn a_flipped_bit_matters_only_above_what_db_holds() {
     let bench = Bench::with(&LENGTHS);
     let (files, places) = (bench.disk.files(), places(&bench));
     assert_eq!(files.len(), 3);
@@ -92,11 +93,11 @@ fn a_flipped_bit_matters_only_above_what_base_holds() {
             let damaged = number as u64 + 1;
             let in_header = bit / 8 < at + 512;
             match open_behind(&disk, held) {
-                Ok(log) => {
+                Ok(wal) => {
                     assert!(damaged <= position, "frame {damaged} is damaged, base holds {position}");
-                    assert_eq!(log.recovery().damage.len(), 1);
+                    assert_eq!(wal.recovery().damage.len(), 1);
                     passed += 1;
-                    drop(log);
+                    drop(wal);
                     check(&disk, &bench, held);
                 }
                 Err(error) if damaged > position => {
@@ -120,7 +121,7 @@ fn a_flipped_bit_matters_only_above_what_base_holds() {
 }
 
 #[test]
-fn stretches_of_garbage_never_hide_a_frame_that_base_lacks() {
+fn stretches_of_garbage_never_hide_a_frame_that_db_lacks() {
     let (mut passed, mut refused) = (0, 0);
     for seed in 0..400 {
         let mut rng = Prng::new(seed);
@@ -135,7 +136,7 @@ fn stretches_of_garbage_never_hide_a_frame_that_base_lacks() {
             let garbage: Vec<u8> = match rng.below(3) {
                 0 => vec![0; len],
                 1 => (0..len).map(|_| rng.below(256) as u8).collect(),
-                // What lies elsewhere in the log.
+                // What lies elsewhere in the WAL.
                 _ => disk.contents(&files[rng.below(3) as usize]).unwrap()[at as usize..at as usize + len].to_vec(),
             };
             let at = if rng.chance(50) { at / 512 * 512 } else { at };
@@ -143,9 +144,9 @@ fn stretches_of_garbage_never_hide_a_frame_that_base_lacks() {
         }
         let held = held(&bench, position);
         match open_behind(&disk, held) {
-            Ok(log) => {
-                let (torn, end) = (log.recovery().cut.is_some(), log.end().0 as usize);
-                drop(log);
+            Ok(wal) => {
+                let (torn, end) = (wal.recovery().cut.is_some(), wal.end().0 as usize);
+                drop(wal);
                 // Frames at the end of which nothing is left look as if they were never written.
                 let gone = &places(&bench)[end - 1..];
                 let blank = |(file, at): &(usize, u64)| {
@@ -170,7 +171,7 @@ fn stretches_of_garbage_never_hide_a_frame_that_base_lacks() {
 
 #[test]
 fn frames_that_have_changed_places_are_refused() {
-    // The last two, of equal length: what base lacks lies in front of what it holds.
+    // The last two, of equal length: what the database file lacks lies in front of what it holds.
     let bench = Bench::with(&[700, 1500, 1500]);
     let (file, places) = (&bench.disk.files()[0], places(&bench));
     let (one, two) = (places[1].1, places[2].1);
@@ -183,7 +184,7 @@ fn frames_that_have_changed_places_are_refused() {
 }
 
 #[test]
-fn sectors_that_have_changed_places_never_hide_a_frame_that_base_lacks() {
+fn sectors_that_have_changed_places_never_hide_a_frame_that_db_lacks() {
     let (mut passed, mut refused) = (0, 0);
     let mut used = super::reuse::used(3000);
     super::reuse::append_until_used(&mut used, 3000);
@@ -199,8 +200,8 @@ fn sectors_that_have_changed_places_never_hide_a_frame_that_base_lacks() {
             damaged.damage(&path, other as u64 * 512, sector(one)).unwrap();
             for position in end - 6..=end {
                 match open_behind(&damaged.restart(), held(&bench, position)) {
-                    Ok(log) => {
-                        assert_eq!(log.end(), bench.log.end(), "{one} and {other}, base holds {position}");
+                    Ok(wal) => {
+                        assert_eq!(wal.end(), bench.wal.end(), "{one} and {other}, base holds {position}");
                         passed += 1;
                     }
                     Err(error) => {
@@ -216,7 +217,7 @@ fn sectors_that_have_changed_places_never_hide_a_frame_that_base_lacks() {
 }
 
 #[test]
-fn a_log_that_begins_above_what_base_holds_or_ends_below_is_refused() {
+fn a_log_that_begins_above_what_db_holds_or_ends_below_is_refused() {
     let bench = Bench::with(&LENGTHS);
     let files = bench.disk.files();
     bench.disk.flip_bit(&files[0], 5000 * 8).unwrap();

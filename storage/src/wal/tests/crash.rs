@@ -8,7 +8,7 @@ use super::{
 use crate::fs::SimFs;
 use crate::fs::sim::{CrashStyle, Fault, FaultKind, Op};
 use crate::model::types::Position;
-use crate::wal::{LocalLog, Log};
+use crate::wal::{LocalWal, Wal};
 
 const STYLES: [CrashStyle; 5] =
     [CrashStyle::KeepNone, CrashStyle::KeepAll, CrashStyle::Sectors, CrashStyle::Pages, CrashStyle::HeaderBytes];
@@ -41,10 +41,10 @@ fn every_subset_of_the_last_frames_sectors_opens_and_loses_nothing() {
                     let at = start + sector * 512;
                     image.damage(file(1), at as u64, &whole[at..at + 512]).unwrap();
                 }
-                let log = check_image(&image, &acknowledged);
+                let wal = check_image(&image, &acknowledged);
                 let complete = subset + 1 == 1 << sectors;
-                assert_eq!(log.recovery().frames, acknowledged.len() as u64 + u64::from(complete));
-                assert_eq!(log.recovery().cut.is_some(), subset != 0 && !complete);
+                assert_eq!(wal.recovery().frames, acknowledged.len() as u64 + u64::from(complete));
+                assert_eq!(wal.recovery().cut.is_some(), subset != 0 && !complete);
                 tried += 1;
             }
         }
@@ -54,18 +54,18 @@ fn every_subset_of_the_last_frames_sectors_opens_and_loses_nothing() {
 }
 
 /// Appends and trims until the simulated process dies; what it had acknowledged, and what it had trimmed.
-fn run(disk: &SimFs, log: LocalLog, appends: usize) -> (Vec<Vec<u8>>, Position) {
-    let mut bench = Bench { disk: disk.clone(), log, digest: Default::default(), acknowledged: Vec::new() };
+fn run(disk: &SimFs, wal: LocalWal, appends: usize) -> (Vec<Vec<u8>>, Position) {
+    let mut bench = Bench { disk: disk.clone(), wal, digest: Default::default(), acknowledged: Vec::new() };
     for number in 0..appends {
         let len = [10, 2000, 5000, 511, 9000][number % 5];
         if bench.append(len).is_err() {
             break;
         }
-        if number % 6 == 5 && trim_all(&mut bench.log, Position(number as u64 - 2)).is_err() {
+        if number % 6 == 5 && trim_all(&mut bench.wal, Position(number as u64 - 2)).is_err() {
             break;
         }
     }
-    (bench.acknowledged, bench.log.first())
+    (bench.acknowledged, bench.wal.first())
 }
 
 #[test]
@@ -73,12 +73,12 @@ fn a_power_cut_before_any_operation_loses_nothing_acknowledged() {
     let mut tried = 0;
     for nth in 1.. {
         let disk = SimFs::new();
-        let log = LocalLog::create(Arc::new(disk.clone()), dir(), ID, SEGMENT).unwrap();
+        let wal = LocalWal::create(Arc::new(disk.clone()), dir(), ID, SEGMENT).unwrap();
         disk.inject(Fault::new(FaultKind::Freeze, nth));
-        let (acknowledged, first) = run(&disk, log, 24);
+        let (acknowledged, first) = run(&disk, wal, 24);
         for image in images(&disk, 12) {
-            let log = check_image(&image, &acknowledged);
-            assert!(log.first() >= first, "a trimmed segment came back");
+            let wal = check_image(&image, &acknowledged);
+            assert!(wal.first() >= first, "a trimmed segment came back");
             tried += 1;
         }
         if !disk.is_frozen() {
@@ -96,7 +96,7 @@ fn a_power_cut_while_segments_get_longer_and_short_again_loses_nothing_acknowled
         let mut bench = Bench::with_segments(MIB);
         bench.disk.inject(Fault::new(FaultKind::Freeze, nth));
         let appended = (0..5).all(|_| bench.append(300_000).is_ok());
-        if appended && release_all(&mut bench.log, Position(6), bench.digest).is_ok() {
+        if appended && release_all(&mut bench.wal, Position(6), bench.digest).is_ok() {
             break;
         }
         for image in images(&bench.disk, 3) {
@@ -138,17 +138,17 @@ fn a_power_cut_while_a_torn_frame_is_cut_is_cut_again() {
 fn a_small_frame_after_a_large_torn_one_leaves_nothing_of_it() {
     let disk = SimFs::new();
     let fs = Arc::new(disk.clone());
-    let mut log = LocalLog::create(fs.clone(), dir(), ID, 1 << 20).unwrap();
+    let mut wal = LocalWal::create(fs.clone(), dir(), ID, 1 << 20).unwrap();
     disk.inject(Fault::new(FaultKind::Freeze, 1).on(Op::Sync));
-    log.append(&mut frame(1, 1, 300_000), Default::default()).unwrap_err();
+    wal.append(&mut frame(1, 1, 300_000), Default::default()).unwrap_err();
     let mut cut = 0;
     for seed in 0..50 {
         let torn = disk.crash(CrashStyle::Sectors, seed);
-        let mut log = open(&torn).unwrap();
-        cut += u64::from(log.recovery().cut.is_some());
-        if log.end() == Position(1) {
+        let mut wal = open(&torn).unwrap();
+        cut += u64::from(wal.recovery().cut.is_some());
+        if wal.end() == Position(1) {
             assert!(torn.contents(file(1)).unwrap()[4096..].iter().all(|byte| *byte == 0));
-            log.append(&mut frame(1, 1, 10), Default::default()).unwrap();
+            wal.append(&mut frame(1, 1, 10), Default::default()).unwrap();
         }
         assert_eq!(open(&torn.crash(CrashStyle::KeepNone, 0)).unwrap().end(), Position(2));
     }
@@ -164,9 +164,9 @@ fn a_power_cut_while_a_segment_makes_way_for_a_longer_one_leaves_one_of_them() {
         bench.append(2 * SEGMENT as usize).unwrap_err();
         for image in images(&bench.disk, 50) {
             left += spares(&image);
-            let log = check_image(&image, &bench.acknowledged);
+            let wal = check_image(&image, &bench.acknowledged);
             let bytes: usize = contents(&image).iter().map(|(_, bytes)| bytes.len()).sum();
-            assert_eq!(bytes as u64, log.size_bytes(), "what has no use takes no room");
+            assert_eq!(bytes as u64, wal.size_bytes(), "what has no use takes no room");
             tried += 1;
         }
     }
@@ -180,13 +180,13 @@ fn a_power_cut_while_a_log_is_created_leaves_one_that_opens_or_can_be_created_ag
     for nth in 1..=10 {
         let disk = SimFs::new();
         disk.inject(Fault::new(FaultKind::Freeze, nth));
-        let created = LocalLog::create(Arc::new(disk.clone()), dir(), ID, SEGMENT).is_ok();
+        let created = LocalWal::create(Arc::new(disk.clone()), dir(), ID, SEGMENT).is_ok();
         for image in images(&disk, 50) {
             if created {
                 open(&image).unwrap();
             }
-            let mut log = LocalLog::create(Arc::new(image.clone()), dir(), ID, SEGMENT).unwrap();
-            log.append(&mut frame(1, 0, 10), Default::default()).unwrap();
+            let mut wal = LocalWal::create(Arc::new(image.clone()), dir(), ID, SEGMENT).unwrap();
+            wal.append(&mut frame(1, 0, 10), Default::default()).unwrap();
             assert_eq!(open(&image).unwrap().end(), Position(2));
             tried += 1;
         }

@@ -5,13 +5,13 @@ use crate::fs::sim::{Prng, SimFs};
 use crate::fs::{FileSystem, OpenMode};
 use crate::model::error::Error;
 use crate::model::types::Position;
-use crate::wal::Log;
+use crate::wal::Wal;
 
 /// Opening is refused as corrupt, and no byte and no name is changed by it.
 fn refuse(disk: &SimFs) -> String {
     disk.reset_counts();
     let error = open(disk).expect_err("damage is noticed");
-    assert!(matches!(error, Error::Corrupt { .. } | Error::LogMismatch { .. }), "{error}");
+    assert!(matches!(error, Error::Corrupt { .. } | Error::WalMismatch { .. }), "{error}");
     assert_eq!((disk.total().changes, disk.total().syncs), (0, 0), "{error}");
     error.to_string()
 }
@@ -67,7 +67,7 @@ fn a_sector_lost_before_the_last_frame_is_corrupt() {
             let damaged = contents(&bench.disk);
             match open(&bench.disk) {
                 // Only what is missing from the very last frame looks like a power cut.
-                Ok(log) => assert!(log.recovery().cut.is_some() && path == *newest && sector >= start),
+                Ok(wal) => assert!(wal.recovery().cut.is_some() && path == *newest && sector >= start),
                 Err(_) => assert_eq!(contents(&bench.disk), damaged),
             }
             bench.disk.damage(&path, 0, &before).unwrap();
@@ -120,7 +120,7 @@ fn another_history_in_an_older_segment_breaks_the_chain() {
     let mut other = Bench::new();
     for number in 1..=8 {
         let mut frame = frame(number, 1, 3000);
-        let position = other.log.append(&mut frame, other.digest).unwrap();
+        let position = other.wal.append(&mut frame, other.digest).unwrap();
         other.digest = other.digest.chain(frame.stamp(ID, position));
     }
     let foreign = other.disk.contents(file(4)).unwrap();
@@ -202,7 +202,7 @@ fn a_frame_in_another_ones_place_is_not_read() {
     let bytes = bench.disk.contents(file(1)).unwrap();
     let (first, second) = (4096_u64, 4096 + 2 * 512);
     bench.disk.damage(file(1), first, &bytes[second..second + 2 * 512]).unwrap();
-    let error = bench.log.read(Position(1), usize::MAX).expect_err("frame 2 is no frame 1").to_string();
+    let error = bench.wal.read(Position(1), usize::MAX).expect_err("frame 2 is no frame 1").to_string();
     assert!(error.contains("frame 2, expected 1"), "{error}");
 }
 

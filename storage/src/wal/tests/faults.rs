@@ -7,7 +7,7 @@ use crate::fs::SimFs;
 use crate::fs::sim::{CrashStyle, Fault, FaultKind, Op};
 use crate::model::error::Error;
 use crate::model::types::Position;
-use crate::wal::{AppendError, LocalLog, Log};
+use crate::wal::{AppendError, LocalWal, Wal};
 
 #[test]
 fn an_error_of_any_operation_is_final_and_loses_nothing_acknowledged() {
@@ -22,21 +22,21 @@ fn an_error_of_any_operation_is_final_and_loses_nothing_acknowledged() {
                 break;
             };
             check_latched(&mut bench, &error);
-            // The next process, on the same running machine, and power cuts before and after it has opened the log.
+            // The next process, on the same running machine, and power cuts before and after it has opened the WAL.
             for seed in 0..20 {
                 let style =
                     [CrashStyle::Sectors, CrashStyle::Pages, CrashStyle::KeepNone, CrashStyle::KeepAll][seed % 4];
                 check_image(&bench.disk.crash(style, seed as u64), &bench.acknowledged);
                 let next = bench.disk.restart();
-                let mut log = open(&next).unwrap();
+                let mut wal = open(&next).unwrap();
                 let seen: Vec<Vec<u8>> =
-                    log.read(Position(1), usize::MAX).unwrap().iter().map(|frame| frame.bytes.to_vec()).collect();
+                    wal.read(Position(1), usize::MAX).unwrap().iter().map(|frame| frame.bytes.to_vec()).collect();
                 assert_eq!(seen[..bench.acknowledged.len()], bench.acknowledged);
                 // What the next process has read it will build on, so it must be durable now.
                 check_image(&next.crash(style, seed as u64), &seen);
-                let mut more = frame(log.end().0, 2, 900);
-                let (end, digest) = (log.end(), log.recovery().digest);
-                assert_eq!(log.append(&mut more, digest), Ok(end));
+                let mut more = frame(wal.end().0, 2, 900);
+                let (end, digest) = (wal.end(), wal.recovery().digest);
+                assert_eq!(wal.append(&mut more, digest), Ok(end));
                 let seen = [seen, vec![more.stamp(ID, end).to_vec()]].concat();
                 check_image(&next.crash(style, seed as u64), &seen);
                 tried += 3;
@@ -51,8 +51,8 @@ fn check_latched(bench: &mut Bench, error: &Error) {
     assert!(matches!(error, Error::Io { .. }) && error.is_final());
     let before = bench.disk.total();
     assert_eq!(bench.append(10), Err(AppendError::Final(error.clone())));
-    assert_eq!(bench.log.read(Position(1), 1), Err(error.clone()));
-    assert_eq!(bench.log.trim(Position(1)), Err(error.clone()));
+    assert_eq!(bench.wal.read(Position(1), 1), Err(error.clone()));
+    assert_eq!(bench.wal.trim(Position(1)), Err(error.clone()));
     assert_eq!(bench.disk.total(), before, "a log that failed leaves the disk alone");
 }
 
@@ -74,19 +74,19 @@ fn a_frame_that_a_failed_sync_lost_is_written_again_by_the_next_start() {
 #[test]
 fn a_full_disk_refuses_the_frame_and_takes_it_when_there_is_room() {
     let mut bench = Bench::with(&[3000, 3000, 3000]);
-    let before = (bench.disk.files(), bench.log.size_bytes(), bench.log.end());
+    let before = (bench.disk.files(), bench.wal.size_bytes(), bench.wal.end());
     bench.disk.set_capacity(SEGMENT + 8192);
     for _ in 0..3 {
         assert_eq!(bench.append(3000), Err(AppendError::Full));
-        assert_eq!((bench.disk.files(), bench.log.size_bytes(), bench.log.end()), before);
+        assert_eq!((bench.disk.files(), bench.wal.size_bytes(), bench.wal.end()), before);
         check_image(&unlimited(bench.disk.crash(CrashStyle::KeepAll, 0)), &bench.acknowledged);
     }
     // A smaller frame still fits into the segment.
     assert_eq!(bench.append(10), Ok(Position(4)));
     bench.disk.set_capacity(2 * SEGMENT);
     assert_eq!(bench.append(3000), Ok(Position(5)));
-    let log = check_image(&unlimited(bench.disk.crash(CrashStyle::KeepNone, 0)), &bench.acknowledged);
-    assert_eq!(log.recovery().frames, 5);
+    let wal = check_image(&unlimited(bench.disk.crash(CrashStyle::KeepNone, 0)), &bench.acknowledged);
+    assert_eq!(wal.recovery().frames, 5);
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn a_segment_that_cannot_be_taken_out_ends_the_log() {
     for op in [Op::Rename, Op::SyncDir] {
         let mut bench = Bench::with(&[3000; 9]);
         bench.disk.inject(Fault::new(FaultKind::Io, 1).on(op));
-        let error = bench.log.trim(Position(9)).unwrap_err();
+        let error = bench.wal.trim(Position(9)).unwrap_err();
         check_latched(&mut bench, &error);
         check_image(&bench.disk.crash(CrashStyle::Sectors, 1), &bench.acknowledged);
     }
@@ -179,7 +179,7 @@ fn a_read_error_at_open_is_reported_and_changes_nothing() {
 fn creating_on_a_full_disk_says_so_and_leaves_nothing() {
     let disk = SimFs::new();
     disk.set_capacity(SEGMENT - 1);
-    let create = || LocalLog::create(Arc::new(disk.clone()), dir(), ID, SEGMENT);
+    let create = || LocalWal::create(Arc::new(disk.clone()), dir(), ID, SEGMENT);
     assert_eq!(create().unwrap_err(), Error::NoSpace);
     assert!(disk.files().is_empty());
     disk.set_capacity(SEGMENT);
@@ -189,11 +189,11 @@ fn creating_on_a_full_disk_says_so_and_leaves_nothing() {
 #[test]
 fn an_append_costs_one_write_and_one_sync_and_zeros_once_in_64_kib() {
     let disk = SimFs::new();
-    let mut log = LocalLog::create(Arc::new(disk.clone()), dir(), ID, 1 << 20).unwrap();
+    let mut wal = LocalWal::create(Arc::new(disk.clone()), dir(), ID, 1 << 20).unwrap();
     let mut large = 0;
     for number in 1..=200 {
         disk.reset_counts();
-        log.append(&mut frame(number, 0, 1000), Default::default()).unwrap();
+        wal.append(&mut frame(number, 0, 1000), Default::default()).unwrap();
         let total = disk.total();
         assert_eq!((total.operations, total.writes, total.syncs), (2, 1, 1));
         large += u64::from(total.bytes_written != 3 * 512);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{ID, frame, header};
 use crate::model::error::Error;
-use crate::model::types::{LogId, Position};
+use crate::model::types::{Position, WalId};
 use crate::wal::frame::{Frame, FrameBuffer, HEADER_LEN, MAX_FRAME_LEN};
 
 fn sample() -> FrameBuffer {
@@ -30,7 +30,7 @@ fn the_bytes_are_pinned() {
 fn what_was_encoded_is_decoded_without_a_copy() {
     let bytes = Bytes::copy_from_slice(sample().stamp(ID, Position(6)));
     let frame = Frame::decode(&bytes).unwrap();
-    assert_eq!((frame.header, frame.log, frame.position), (header(5), ID, Position(6)));
+    assert_eq!((frame.header, frame.wal, frame.position), (header(5), ID, Position(6)));
     assert_eq!(frame.records.len(), 2);
     assert_eq!((frame.records[0].kind, &frame.records[0].payload[..]), (1, &b"put"[..]));
     assert_eq!((frame.records[1].kind, &frame.records[1].payload[..]), (2, &b""[..]));
@@ -41,7 +41,7 @@ fn what_was_encoded_is_decoded_without_a_copy() {
 #[test]
 fn a_second_stamp_replaces_the_first() {
     let mut twice = sample();
-    twice.stamp(LogId(1), Position(1));
+    twice.stamp(WalId(1), Position(1));
     assert_eq!(twice.stamp(ID, Position(6)), sample().stamp(ID, Position(6)));
     let len = twice.len();
     twice.push(3, |payload| payload.push(1));

@@ -9,20 +9,20 @@ use super::{
 use crate::fs::sim::CrashStyle;
 use crate::fs::{FileSystem, OpenMode, RealFs, SimFs};
 use crate::model::error::Error;
-use crate::model::types::{Digest, LogId, Position};
+use crate::model::types::{Digest, Position, WalId};
 use crate::wal::frame::{FrameBuffer, MAX_FRAME_LEN};
-use crate::wal::{AppendError, LocalLog, Log};
+use crate::wal::{AppendError, LocalWal, Wal};
 
 #[test]
 fn a_log_that_is_opened_again_is_the_same() {
     let mut bench = Bench::with(&[0, 400, 411, 412, 5000, 9000, 20_000, 100]);
-    let before = read_all(&mut bench.log);
+    let before = read_all(&mut bench.wal);
     let mut again = open(&bench.disk.crash(CrashStyle::KeepNone, 1)).unwrap();
     assert_eq!(read_all(&mut again), before);
     assert_eq!((again.first(), again.end(), again.id()), (Position(1), Position(9), ID));
     assert_eq!(again.recovery().digest, bench.digest);
     assert_eq!(again.recovery().frames, 8);
-    assert_eq!(again.size_bytes(), bench.log.size_bytes());
+    assert_eq!(again.size_bytes(), bench.wal.size_bytes());
     assert_eq!(again.digest_near(Position(1)), Some((Position(1), Digest::default())));
     // Of the second segment the header says it.
     let second = again.digest_near(Position(9)).unwrap();
@@ -33,10 +33,10 @@ fn a_log_that_is_opened_again_is_the_same() {
 
 #[test]
 fn an_empty_log_opens_and_reads_as_empty() {
-    let mut log = open(&Bench::new().disk).unwrap();
-    assert_eq!((log.first(), log.end()), (Position(1), Position(1)));
-    assert!(log.read(Position(1), 1000).unwrap().is_empty());
-    assert!(log.read(Position(5), 1000).unwrap().is_empty());
+    let mut wal = open(&Bench::new().disk).unwrap();
+    assert_eq!((wal.first(), wal.end()), (Position(1), Position(1)));
+    assert!(wal.read(Position(1), 1000).unwrap().is_empty());
+    assert!(wal.read(Position(5), 1000).unwrap().is_empty());
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn reading_takes_one_frame_at_least_and_about_as_much_as_asked() {
     let mut bench = Bench::with(&[3000; 20]);
     for from in 1..=20 {
         for max_bytes in [0, 1, 3000, 10_000, 1 << 20] {
-            let frames = bench.log.read(Position(from), max_bytes).unwrap();
+            let frames = bench.wal.read(Position(from), max_bytes).unwrap();
             let wanted = max_bytes.div_ceil(3109).clamp(1, 21 - from as usize);
             assert_eq!(frames.len(), wanted, "from {from}, {max_bytes} bytes");
             let mut positions = frames.iter().map(|frame| frame.position.0);
@@ -58,13 +58,13 @@ fn reading_takes_one_frame_at_least_and_about_as_much_as_asked() {
 #[test]
 fn reading_on_reads_the_disk_once() {
     let mut bench = Bench::with(&[3000; 40]);
-    let before = bench.log.bytes_read();
+    let before = bench.wal.bytes_read();
     let mut from = Position(1);
-    while from < bench.log.end() {
-        from = Position(from.0 + bench.log.read(from, 30_000).unwrap().len() as u64);
+    while from < bench.wal.end() {
+        from = Position(from.0 + bench.wal.read(from, 30_000).unwrap().len() as u64);
     }
-    let read = bench.log.bytes_read() - before;
-    assert!(read <= 2 * bench.log.size_bytes(), "{read} bytes");
+    let read = bench.wal.bytes_read() - before;
+    assert!(read <= 2 * bench.wal.size_bytes(), "{read} bytes");
 }
 
 #[test]
@@ -72,20 +72,20 @@ fn trimming_takes_whole_segments_and_never_the_active_one() {
     let mut bench = Bench::with(&[3000; 20]);
     let count = segments(&bench.disk).len();
     assert_eq!(count, 7);
-    assert_eq!(bench.log.trim(Position(3)), Ok(false));
-    assert_eq!(bench.log.first(), Position(1));
-    assert_eq!(bench.log.trim(Position(4)), Ok(false));
-    assert_eq!((bench.log.first(), segments(&bench.disk).len()), (Position(4), count - 1));
+    assert_eq!(bench.wal.trim(Position(3)), Ok(false));
+    assert_eq!(bench.wal.first(), Position(1));
+    assert_eq!(bench.wal.trim(Position(4)), Ok(false));
+    assert_eq!((bench.wal.first(), segments(&bench.disk).len()), (Position(4), count - 1));
     let before = bench.acknowledged[..3].iter().fold(Digest::default(), |digest, bytes| digest.chain(bytes));
-    assert_eq!(bench.log.digest_near(Position(4)), Some((Position(4), before)));
-    assert!(matches!(bench.log.read(Position(3), 1), Err(Error::LogMismatch { position: Position(3), .. })));
+    assert_eq!(bench.wal.digest_near(Position(4)), Some((Position(4), before)));
+    assert!(matches!(bench.wal.read(Position(3), 1), Err(Error::WalMismatch { position: Position(3), .. })));
     for left in (1..count - 1).rev() {
-        assert_eq!((bench.log.trim(Position(1000)), segments(&bench.disk).len()), (Ok(left > 1), left));
+        assert_eq!((bench.wal.trim(Position(1000)), segments(&bench.disk).len()), (Ok(left > 1), left));
     }
-    assert_eq!((bench.log.first(), segments(&bench.disk).len()), (Position(19), 1));
-    assert_eq!((spares(&bench.disk), bench.log.size_bytes()), (count - 1, count as u64 * SEGMENT));
-    let mut log = check_image(&bench.disk.crash(CrashStyle::KeepNone, 0), &bench.acknowledged);
-    assert_eq!(log.read(Position(19), 1).unwrap().len(), 1);
+    assert_eq!((bench.wal.first(), segments(&bench.disk).len()), (Position(19), 1));
+    assert_eq!((spares(&bench.disk), bench.wal.size_bytes()), (count - 1, count as u64 * SEGMENT));
+    let mut wal = check_image(&bench.disk.crash(CrashStyle::KeepNone, 0), &bench.acknowledged);
+    assert_eq!(wal.read(Position(19), 1).unwrap().len(), 1);
 }
 
 #[test]
@@ -100,7 +100,8 @@ fn a_frame_above_the_limit_is_refused_and_one_at_the_limit_fits() {
 
 #[test]
 fn a_value_cannot_pass_for_a_frame() {
-    // The record's payload begins 105 bytes into the frame: at every shift, a good frame of a later position in the value.
+    // The record's payload begins 105 bytes into the frame: at every shift, a good frame of a later position in the
+    // value.
     let evil = frame(9, 0, 40).stamp(ID, Position(9)).to_vec();
     for shift in 0..DATA {
         let mut bench = Bench::with(&[100]);
@@ -110,24 +111,24 @@ fn a_value_cannot_pass_for_a_frame() {
             payload.extend_from_slice(&evil);
             payload.resize(payload.len() + 600, 0);
         });
-        bench.log.append(&mut victim, bench.digest).unwrap();
+        bench.wal.append(&mut victim, bench.digest).unwrap();
         // The frame starts in the second sector after the header; its last sector did not reach the disk.
         let sectors = victim.len().div_ceil(DATA) as u64;
         bench.disk.zero(file(1), 4096 + 512 + (sectors - 1) * 512, 512).unwrap();
-        let log = check_image(&bench.disk, &bench.acknowledged);
-        assert_eq!(log.recovery().cut, Some((Position(2), (sectors - 1) * 512)));
+        let wal = check_image(&bench.disk, &bench.acknowledged);
+        assert_eq!(wal.recovery().cut, Some((Position(2), (sectors - 1) * 512)));
     }
 }
 
 #[test]
 fn create_does_not_touch_a_log_with_frames() {
-    let create = |disk: &SimFs| LocalLog::create(Arc::new(disk.clone()), dir(), LogId(2), SEGMENT);
+    let create = |disk: &SimFs| LocalWal::create(Arc::new(disk.clone()), dir(), WalId(2), SEGMENT);
     let bench = Bench::with(&[10]);
     let before = contents(&bench.disk);
     assert!(matches!(create(&bench.disk), Err(Error::Io { .. })));
     assert_eq!(contents(&bench.disk), before);
     // One that was created and never used is no loss.
-    assert_eq!(create(&Bench::new().disk).unwrap().id(), LogId(2));
+    assert_eq!(create(&Bench::new().disk).unwrap().id(), WalId(2));
     // Nor is one whose header was being written; but what no creation can have left is.
     let header = Bench::new().disk.contents(file(1)).unwrap()[..60].to_vec();
     for (head, harmless) in [(&header[..20], true), (&b"something else"[..], false)] {
@@ -137,7 +138,7 @@ fn create_does_not_touch_a_log_with_frames() {
         leftover.allocate(0, 2 * SEGMENT).unwrap();
         leftover.write_at(0, head).unwrap();
         let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
-        assert_eq!(LocalLog::create(fs, dir(), ID, SEGMENT).is_ok(), harmless, "{head:?}");
+        assert_eq!(LocalWal::create(fs, dir(), ID, SEGMENT).is_ok(), harmless, "{head:?}");
     }
 }
 
@@ -146,12 +147,12 @@ fn a_log_can_begin_where_another_history_ends() {
     let disk = SimFs::new();
     let digest = Digest([3; 16]);
     let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
-    let mut log = LocalLog::create_at(fs, dir(), ID, SEGMENT, Position(70), digest).unwrap();
-    assert_eq!(log.recovery().digest, digest);
-    assert_eq!(log.append(&mut frame(1, 0, 10), digest), Ok(Position(70)));
-    let log = open(&disk).unwrap();
-    assert_eq!((log.first(), log.end()), (Position(70), Position(71)));
-    assert_eq!(log.digest_near(Position(70)), Some((Position(70), digest)));
+    let mut wal = LocalWal::create_at(fs, dir(), ID, SEGMENT, Position(70), digest).unwrap();
+    assert_eq!(wal.recovery().digest, digest);
+    assert_eq!(wal.append(&mut frame(1, 0, 10), digest), Ok(Position(70)));
+    let wal = open(&disk).unwrap();
+    assert_eq!((wal.first(), wal.end()), (Position(70), Position(71)));
+    assert_eq!(wal.digest_near(Position(70)), Some((Position(70), digest)));
 }
 
 #[test]
@@ -159,7 +160,7 @@ fn foreign_and_newer_logs_are_refused_with_both_numbers() {
     let bench = Bench::with(&[10]);
     let before = contents(&bench.disk);
     let fs: Arc<dyn FileSystem> = Arc::new(bench.disk.clone());
-    let error = LocalLog::open(fs, dir(), LogId(0xabc), SEGMENT).unwrap_err().to_string();
+    let error = LocalWal::open(fs, dir(), WalId(0xabc), SEGMENT).unwrap_err().to_string();
     assert!(error.contains("log 1122334455667788, expected 0000000000000abc"), "{error}");
     assert_eq!(contents(&bench.disk), before);
 
@@ -198,10 +199,10 @@ fn large_frames_get_long_segments_where_there_is_room_until_none_is_needed() {
     (0..4).for_each(|_| assert!(bench.append(300_000).is_ok()));
     assert_eq!(lengths(&bench), [MIB, 4 * MIB]);
     // Part of it is needed still.
-    release_all(&mut bench.log, Position(4), bench.digest).unwrap();
+    release_all(&mut bench.wal, Position(4), bench.digest).unwrap();
     assert_eq!(lengths(&bench), [4 * MIB]);
-    release_all(&mut bench.log, Position(5), bench.digest).unwrap();
-    assert_eq!((lengths(&bench), bench.log.first()), (vec![MIB], Position(5)));
+    release_all(&mut bench.wal, Position(5), bench.digest).unwrap();
+    assert_eq!((lengths(&bench), bench.wal.first()), (vec![MIB], Position(5)));
     // No room for a long one.
     bench.disk.set_capacity(3 * MIB);
     (0..4).for_each(|_| assert!(bench.append(300_000).is_ok()));
@@ -222,17 +223,17 @@ fn frames_that_fill_a_short_segment_share_a_long_one() {
 fn the_log_works_on_a_real_disk() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("log");
-    let mut log = LocalLog::create(Arc::new(RealFs), &dir, ID, 1 << 20).unwrap();
+    let mut wal = LocalWal::create(Arc::new(RealFs), &dir, ID, 1 << 20).unwrap();
     let mut digest = Digest::default();
     for number in 1..=30 {
         let mut frame = frame(number, 0, 100_000);
-        let position = log.append(&mut frame, digest).unwrap();
+        let position = wal.append(&mut frame, digest).unwrap();
         digest = digest.chain(frame.stamp(ID, position));
     }
-    trim_all(&mut log, Position(12)).unwrap();
-    let before = read_all(&mut log);
-    drop(log);
-    let mut log = LocalLog::open(Arc::new(RealFs), &dir, ID, 1 << 20).unwrap();
-    assert_eq!((log.first(), log.end(), log.recovery().digest), (Position(10 + 1), Position(31), digest));
-    assert_eq!(read_all(&mut log), before);
+    trim_all(&mut wal, Position(12)).unwrap();
+    let before = read_all(&mut wal);
+    drop(wal);
+    let mut wal = LocalWal::open(Arc::new(RealFs), &dir, ID, 1 << 20).unwrap();
+    assert_eq!((wal.first(), wal.end(), wal.recovery().digest), (Position(10 + 1), Position(31), digest));
+    assert_eq!(read_all(&mut wal), before);
 }

@@ -1,4 +1,4 @@
-//! The log, held against a disk that forgets, tears, fills up and fails.
+//! The WAL, held against a disk that forgets, tears, fills up and fails.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests may panic")]
 
 mod behind;
@@ -19,11 +19,11 @@ use std::sync::Arc;
 
 use crate::fs::{FileSystem, SimFs};
 use crate::model::error::Error;
-use crate::model::types::{Digest, LogId, MemberId, Position, WriterId};
+use crate::model::types::{Digest, MemberId, Position, WalId, WriterId};
 use crate::wal::frame::{FrameBuffer, FrameHeader};
-use crate::wal::{AppendError, LocalLog, Log, StoredFrame};
+use crate::wal::{AppendError, LocalWal, StoredFrame, Wal};
 
-const ID: LogId = LogId(0x1122_3344_5566_7788);
+const ID: WalId = WalId(0x1122_3344_5566_7788);
 const SEGMENT: u64 = 16 * 1024;
 const MIB: u64 = 1 << 20;
 /// The bytes of a frame in each sector.
@@ -56,10 +56,10 @@ fn frame(number: u64, byte: u8, len: usize) -> FrameBuffer {
     frame
 }
 
-/// A log on a simulated disk, with the bytes of every frame that was acknowledged.
+/// A WAL on a simulated disk, with the bytes of every frame that was acknowledged.
 struct Bench {
     disk: SimFs,
-    log: LocalLog,
+    wal: LocalWal,
     digest: Digest,
     acknowledged: Vec<Vec<u8>>,
 }
@@ -74,8 +74,8 @@ impl Bench {
     }
 
     fn on(disk: SimFs, bytes: u64) -> Bench {
-        let log = LocalLog::create(Arc::new(disk.clone()), dir(), ID, bytes).unwrap();
-        Bench { disk, log, digest: Digest::default(), acknowledged: Vec::new() }
+        let wal = LocalWal::create(Arc::new(disk.clone()), dir(), ID, bytes).unwrap();
+        Bench { disk, wal, digest: Digest::default(), acknowledged: Vec::new() }
     }
 
     /// With frames of these lengths, of zeros.
@@ -88,7 +88,7 @@ impl Bench {
     fn append(&mut self, len: usize) -> Result<Position, AppendError> {
         let number = self.acknowledged.len() as u64 + 1;
         let mut frame = frame(number, 0, len);
-        let position = self.log.append(&mut frame, self.digest)?;
+        let position = self.wal.append(&mut frame, self.digest)?;
         assert_eq!(position, Position(number));
         let bytes = frame.stamp(ID, position).to_vec();
         self.digest = self.digest.chain(&bytes);
@@ -98,14 +98,14 @@ impl Bench {
 }
 
 /// Forgets all that lies below a position.
-fn trim_all(log: &mut LocalLog, below: Position) -> Result<(), Error> {
-    while log.trim(below)? {}
+fn trim_all(wal: &mut LocalWal, below: Position) -> Result<(), Error> {
+    while wal.trim(below)? {}
     Ok(())
 }
 
-/// Gives back all that the log only keeps.
-fn release_all(log: &mut LocalLog, below: Position, digest: Digest) -> Result<(), Error> {
-    while log.trim(below)? || log.release(below, digest)? {}
+/// Gives back all that the WAL only keeps.
+fn release_all(wal: &mut LocalWal, below: Position, digest: Digest) -> Result<(), Error> {
+    while wal.trim(below)? || wal.release(below, digest)? {}
     Ok(())
 }
 
@@ -119,28 +119,28 @@ fn spares(disk: &SimFs) -> usize {
     disk.files().len() - segments(disk).len()
 }
 
-fn open(disk: &SimFs) -> Result<LocalLog, Error> {
+fn open(disk: &SimFs) -> Result<LocalWal, Error> {
     let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
-    LocalLog::open(fs, dir(), ID, SEGMENT)
+    LocalWal::open(fs, dir(), ID, SEGMENT)
 }
 
-fn read_all(log: &mut LocalLog) -> Vec<StoredFrame> {
-    log.read(log.first(), usize::MAX).unwrap()
+fn read_all(wal: &mut LocalWal) -> Vec<StoredFrame> {
+    wal.read(wal.first(), usize::MAX).unwrap()
 }
 
-/// Opens an image: every acknowledged frame is there, at most one more, and the log goes on.
-fn check_image(image: &SimFs, acknowledged: &[Vec<u8>]) -> LocalLog {
-    let mut log = open(image).unwrap_or_else(|error| panic!("an image does not open: {error}"));
-    let skip = log.first().0 as usize - 1;
-    let frames = read_all(&mut log);
+/// Opens an image: every acknowledged frame is there, at most one more, and the WAL goes on.
+fn check_image(image: &SimFs, acknowledged: &[Vec<u8>]) -> LocalWal {
+    let mut wal = open(image).unwrap_or_else(|error| panic!("an image does not open: {error}"));
+    let skip = wal.first().0 as usize - 1;
+    let frames = read_all(&mut wal);
     let got: Vec<&[u8]> = frames.iter().map(|frame| &frame.bytes[..]).collect();
     let wanted = &acknowledged[skip.min(acknowledged.len())..];
     assert!(got.len() >= wanted.len() && got.len() <= wanted.len() + 1, "{} frames of {}", got.len(), wanted.len());
     assert!(got.iter().zip(wanted).all(|(got, wanted)| got == wanted), "a frame changed");
-    let digest = log.recovery().digest;
-    let end = log.end();
-    assert_eq!(log.append(&mut frame(end.0, 1, 700), digest), Ok(end));
-    log
+    let digest = wal.recovery().digest;
+    let end = wal.end();
+    assert_eq!(wal.append(&mut frame(end.0, 1, 700), digest), Ok(end));
+    wal
 }
 
 /// Every file with its bytes, to see that nothing changed.

@@ -1,4 +1,5 @@
-//! What lies beside a frame on the disk is not touched by later writes, where nobody says how much the disk writes as one.
+//! What lies beside a frame on the disk is not touched by later writes, where nobody says how much the disk writes as
+//! one.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +7,7 @@ use super::{ID, dir, frame};
 use crate::fs::hooked::HookedFs;
 use crate::fs::sim::{Deed, SimFs};
 use crate::model::types::{Digest, Position};
-use crate::wal::{LocalLog, Log};
+use crate::wal::{LocalWal, Wal};
 
 /// What most disks write as one, whatever they say of themselves.
 const PHYSICAL: u64 = 4096;
@@ -18,16 +19,16 @@ fn no_write_touches_a_physical_sector_that_holds_something_acknowledged() {
     // Unlike the disk, this does not report a sector size.
     let fs = HookedFs::over(&disk, ());
     disk.record();
-    let mut log = LocalLog::create(fs.clone(), dir(), ID, SEGMENT).unwrap();
+    let mut wal = LocalWal::create(fs.clone(), dir(), ID, SEGMENT).unwrap();
     let mut digest = Digest::default();
     for number in 1..=300 {
         let len = [10, 300, 1000, 3500, 9000, 70_000][number as usize % 6];
         let mut frame = frame(number, 1, len);
-        assert_eq!(log.append(&mut frame, digest), Ok(Position(number)));
+        assert_eq!(wal.append(&mut frame, digest), Ok(Position(number)));
         digest = digest.chain(frame.bytes());
         // A start does no harm either.
         if number % 25 == 0 {
-            log = LocalLog::open(fs.clone(), dir(), ID, SEGMENT).unwrap();
+            wal = LocalWal::open(fs.clone(), dir(), ID, SEGMENT).unwrap();
         }
     }
     let tape = disk.take_tape().unwrap();

@@ -1,4 +1,4 @@
-//! A log on a disk that writes 4096 bytes as one, and may lose all of them when the power goes.
+//! A WAL on a disk that writes 4096 bytes as one, and may lose all of them when the power goes.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use crate::fs::sim::{CrashStyle, Fault, FaultKind, Op, Prng, SimFs};
 use crate::fs::{FileSystem, OpenMode};
 use crate::model::error::Error;
 use crate::model::types::Position;
-use crate::wal::{AppendError, LocalLog, Log};
+use crate::wal::{AppendError, LocalWal, Wal};
 
 const PHYSICAL: u64 = 4096;
 const TORN: [CrashStyle; 3] = [CrashStyle::Sectors, CrashStyle::Pages, CrashStyle::HeaderBytes];
@@ -49,15 +49,15 @@ fn a_power_cut_before_any_operation_loses_nothing_acknowledged() {
         for number in 0..40 {
             let len = [10, 2000, 5000, 511, 9000][number % 5];
             let appended = bench.append(len).is_ok();
-            if !appended || (number % 6 == 5 && trim_all(&mut bench.log, Position(number as u64 - 2)).is_err()) {
+            if !appended || (number % 6 == 5 && trim_all(&mut bench.wal, Position(number as u64 - 2)).is_err()) {
                 break;
             }
         }
         for seed in 0..24 {
             let image = bench.disk.crash(TORN[seed % 3], seed as u64);
-            let log = check_image(&image, &bench.acknowledged);
-            assert!(log.first() >= bench.log.first(), "a trimmed segment came back");
-            cut += u64::from(log.recovery().cut.is_some());
+            let wal = check_image(&image, &bench.acknowledged);
+            assert!(wal.first() >= bench.wal.first(), "a trimmed segment came back");
+            cut += u64::from(wal.recovery().cut.is_some());
             tried += 1;
         }
         if !bench.disk.is_frozen() {
@@ -81,7 +81,7 @@ fn a_power_cut_while_the_log_recovers_from_one_loses_nothing_either() {
             for nth in 1.. {
                 let process = torn.restart();
                 process.inject(Fault::new(FaultKind::Freeze, nth));
-                let opened = open(&process).map(|log| cut += u64::from(log.recovery().cut.is_some())).is_ok();
+                let opened = open(&process).map(|wal| cut += u64::from(wal.recovery().cut.is_some())).is_ok();
                 for again in 0..6 {
                     check_image(&process.crash(TORN[again % 3], again as u64), &acknowledged);
                     tried += 1;
@@ -112,7 +112,7 @@ fn a_frame_whose_physical_sector_is_lost_is_cut_if_it_is_the_last_one_and_damage
         let image = whole.disk.restart();
         image.damage(file(1), at, &[0xab; 4096]).unwrap();
         match open(&image) {
-            Ok(log) => assert!(is_last && log.recovery().cut == Some((Position(3), PHYSICAL))),
+            Ok(wal) => assert!(is_last && wal.recovery().cut == Some((Position(3), PHYSICAL))),
             Err(error) => {
                 assert!(!is_last && error.to_string().contains(&format!("0000000000000001.seg at offset {at}")));
             }
@@ -129,7 +129,7 @@ fn a_flipped_bit_anywhere_in_the_log_is_corrupt() {
         for byte in (0..SEGMENT).step_by(3) {
             let bit = byte * 8 + random.below(8);
             bench.disk.flip_bit(&path, bit).unwrap();
-            assert!(matches!(open(&bench.disk), Err(Error::Corrupt { .. } | Error::LogMismatch { .. })), "{bit}");
+            assert!(matches!(open(&bench.disk), Err(Error::Corrupt { .. } | Error::WalMismatch { .. })), "{bit}");
             bench.disk.flip_bit(&path, bit).unwrap();
             tried += 1;
         }
@@ -145,9 +145,9 @@ fn a_disk_that_cannot_be_read_at_all_is_an_error_and_no_torn_frame() {
         let next = bench.disk.restart();
         next.inject(Fault::new(FaultKind::Io, nth).on(Op::Read).in_file(".seg").lasting());
         match open(&next) {
-            Ok(log) => {
+            Ok(wal) => {
                 // Only the look past the cache failed: the frame was written again.
-                assert_eq!(log.end(), Position(4));
+                assert_eq!(wal.end(), Position(4));
                 return assert!(nth > 2);
             }
             Err(error) => assert!(error.is_final() || matches!(error, Error::Corrupt { .. }), "{error}"),
@@ -168,15 +168,15 @@ fn a_log_from_a_disk_with_smaller_sectors_goes_on_in_a_segment_of_its_own() {
     for lengths in [&[700, 3000, 0, 1500][..], &[]] {
         let old = Bench::with(lengths);
         let disk = moved(&old.disk);
-        let mut bench = Bench { log: open(&disk).unwrap(), disk, digest: old.digest, acknowledged: old.acknowledged };
-        assert_eq!(read_all(&mut bench.log).len(), lengths.len());
+        let mut bench = Bench { wal: open(&disk).unwrap(), disk, digest: old.digest, acknowledged: old.acknowledged };
+        assert_eq!(read_all(&mut bench.wal).len(), lengths.len());
         (0..9).for_each(|_| assert!(bench.append(700).is_ok()));
         let units: Vec<u8> = segments(&bench.disk).iter().map(|path| bench.disk.contents(path).unwrap()[10]).collect();
         assert_eq!(units, if lengths.is_empty() { vec![8, 8, 8] } else { vec![1, 8, 8, 8] });
         check_image(&bench.disk.crash(CrashStyle::KeepNone, 0), &bench.acknowledged);
         // Its files are used again, each as suits the disk.
-        let end = bench.log.end();
-        trim_all(&mut bench.log, end).unwrap();
+        let end = bench.wal.end();
+        trim_all(&mut bench.wal, end).unwrap();
         (0..9).for_each(|_| assert!(bench.append(3000).is_ok()));
         check_image(&bench.disk.crash(CrashStyle::KeepNone, 0), &bench.acknowledged);
     }
@@ -187,7 +187,7 @@ fn a_log_from_a_disk_with_smaller_sectors_goes_on_where_it_is_if_the_disk_is_ful
     let old = Bench::with(&[700]);
     let disk = moved(&old.disk);
     disk.set_capacity(SEGMENT);
-    let mut bench = Bench { log: open(&disk).unwrap(), disk, digest: old.digest, acknowledged: old.acknowledged };
+    let mut bench = Bench { wal: open(&disk).unwrap(), disk, digest: old.digest, acknowledged: old.acknowledged };
     assert_eq!(bench.append(700), Ok(Position(2)));
     assert_eq!(bench.append(SEGMENT as usize), Err(AppendError::Full));
     check_image(&bench.disk.crash(CrashStyle::KeepNone, 0), &bench.acknowledged);
@@ -201,6 +201,6 @@ fn creating_a_log_again_over_a_lost_header_works() {
     leftover.allocate(0, SEGMENT).unwrap();
     leftover.write_at(0, &[0xab; 4096]).unwrap();
     let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
-    assert!(LocalLog::create(fs, dir(), super::ID, SEGMENT).is_ok());
+    assert!(LocalWal::create(fs, dir(), super::ID, SEGMENT).is_ok());
     assert!(contents(&disk).len() == 1);
 }

@@ -8,16 +8,17 @@ use super::{
 use crate::fs::sim::{CrashStyle, Fault, FaultKind, Op};
 use crate::fs::{FileSystem, OpenMode, SimFs};
 use crate::model::types::Position;
-use crate::wal::{AppendError, LocalLog, Log};
+use crate::wal::{AppendError, LocalWal, Wal};
 
-/// A log that has nothing but its last segment and spare files, filled with frames of this length; so is what the next ones will lie over.
+/// A WAL that has nothing but its last segment and spare files, filled with frames of this length; so is what the next
+/// ones will lie over.
 pub(super) fn used(len: usize) -> Bench {
     let mut bench = Bench::new();
     while segments(&bench.disk).len() < 6 {
         bench.append(len).unwrap();
     }
-    let end = bench.log.end();
-    trim_all(&mut bench.log, end).unwrap();
+    let end = bench.wal.end();
+    trim_all(&mut bench.wal, end).unwrap();
     assert_eq!((spares(&bench.disk), segments(&bench.disk).len()), (5, 1));
     bench
 }
@@ -38,14 +39,14 @@ fn number_of_use(bench: &Bench) -> u8 {
 #[test]
 fn a_log_that_goes_on_and_is_trimmed_makes_no_new_files() {
     let mut bench = used(3000);
-    let (files, bytes) = (bench.disk.files().len(), bench.log.size_bytes());
+    let (files, bytes) = (bench.disk.files().len(), bench.wal.size_bytes());
     bench.disk.set_capacity(bytes);
     bench.disk.reset_counts();
     for number in 17..200 {
         bench.append(3000).unwrap();
-        trim_all(&mut bench.log, Position(number)).unwrap();
+        trim_all(&mut bench.wal, Position(number)).unwrap();
     }
-    assert_eq!((bench.disk.files().len(), bench.log.size_bytes()), (files, bytes));
+    assert_eq!((bench.disk.files().len(), bench.wal.size_bytes()), (files, bytes));
     assert!(number_of_use(&bench) > 10);
     check_image(&bench.disk.crash(CrashStyle::KeepNone, 0), &bench.acknowledged);
 }
@@ -70,9 +71,9 @@ fn every_subset_of_a_frames_sectors_over_old_frames_opens_and_loses_nothing() {
                 for (_, at) in sectors.iter().enumerate().filter(|(number, _)| subset & (1 << number) != 0) {
                     image.damage(&active, *at as u64, &whole[*at..at + 512]).unwrap();
                 }
-                let log = check_image(&image, &acknowledged);
+                let wal = check_image(&image, &acknowledged);
                 let complete = subset + 1 == 1 << sectors.len();
-                assert_eq!(log.recovery().cut.is_some(), subset != 0 && !complete);
+                assert_eq!(wal.recovery().cut.is_some(), subset != 0 && !complete);
                 tried += 1;
             }
         }
@@ -90,17 +91,17 @@ fn a_power_cut_before_any_operation_on_used_files_loses_nothing_acknowledged() {
         for number in 17..50 {
             let len = [10, 2000, 5000, 511, 9000][number % 5];
             let appended = bench.append(len).is_ok();
-            if !appended || (number % 3 == 0 && trim_all(&mut bench.log, Position(number as u64 - 2)).is_err()) {
+            if !appended || (number % 3 == 0 && trim_all(&mut bench.wal, Position(number as u64 - 2)).is_err()) {
                 break;
             }
         }
         for seed in 0..20 {
             let style = [CrashStyle::Sectors, CrashStyle::Pages, CrashStyle::KeepNone, CrashStyle::HeaderBytes];
             let image = bench.disk.crash(style[seed % 4], seed as u64);
-            let log = check_image(&image, &bench.acknowledged);
-            assert!(log.first() >= bench.log.first(), "a trimmed segment came back");
+            let wal = check_image(&image, &bench.acknowledged);
+            assert!(wal.first() >= bench.wal.first(), "a trimmed segment came back");
             let bytes: usize = contents(&image).iter().map(|(_, bytes)| bytes.len()).sum();
-            assert_eq!(bytes as u64, log.size_bytes());
+            assert_eq!(bytes as u64, wal.size_bytes());
             tried += 1;
         }
         if !bench.disk.is_frozen() {
@@ -134,7 +135,7 @@ fn the_next_start_uses_the_files_as_well_and_removes_what_is_none() {
     for other in &others {
         bench.disk.open(other, OpenMode::CreateNew).unwrap().allocate(0, SEGMENT).unwrap();
     }
-    bench.log = open(&bench.disk).unwrap();
+    bench.wal = open(&bench.disk).unwrap();
     assert_eq!(bench.disk.files().len(), files + 1);
     assert!(bench.disk.contents(&others[1]).is_some(), "it is not the log's");
     append_until_used(&mut bench, 3000);
@@ -144,11 +145,11 @@ fn the_next_start_uses_the_files_as_well_and_removes_what_is_none() {
 #[test]
 fn files_that_are_kept_are_given_back_when_asked_for_or_in_the_way() {
     let mut bench = used(3000);
-    release_all(&mut bench.log, Position(17), bench.digest).unwrap();
-    assert_eq!((spares(&bench.disk), bench.log.size_bytes()), (0, SEGMENT));
+    release_all(&mut bench.wal, Position(17), bench.digest).unwrap();
+    assert_eq!((spares(&bench.disk), bench.wal.size_bytes()), (0, SEGMENT));
     // They are too short for this frame, and the disk has room for one such segment.
     let mut bench = used(3000);
-    bench.disk.set_capacity(bench.log.size_bytes());
+    bench.disk.set_capacity(bench.wal.size_bytes());
     assert!(bench.append(2 * SEGMENT as usize).is_ok());
     assert!(spares(&bench.disk) < 4);
     assert_eq!(bench.append(9 * SEGMENT as usize), Err(AppendError::Full));
@@ -158,18 +159,18 @@ fn files_that_are_kept_are_given_back_when_asked_for_or_in_the_way() {
 #[test]
 fn a_log_keeps_no_more_files_than_it_may() {
     let mut bench = Bench::with(&[3000; 120]);
-    let before = bench.log.size_bytes();
-    trim_all(&mut bench.log, Position(121)).unwrap();
-    assert!(before > 30 * SEGMENT && bench.log.size_bytes() == 24 * SEGMENT);
+    let before = bench.wal.size_bytes();
+    trim_all(&mut bench.wal, Position(121)).unwrap();
+    assert!(before > 30 * SEGMENT && bench.wal.size_bytes() == 24 * SEGMENT);
 }
 
 #[test]
 fn a_log_keeps_more_files_for_more_changes_in_memory() {
-    for (recent_mib, kept) in [(1, 24), (64, 24), (96, 36), (128, 48)] {
+    for (memtable_mib, kept) in [(1, 24), (64, 24), (96, 36), (128, 48)] {
         let bench = Bench::with(&[3000; 200]);
-        let mut log = bench.log.reusing_for(recent_mib << 20);
-        trim_all(&mut log, Position(201)).unwrap();
-        assert_eq!(log.size_bytes(), kept * SEGMENT, "{recent_mib} MiB");
+        let mut wal = bench.wal.reusing_for(memtable_mib << 20);
+        trim_all(&mut wal, Position(201)).unwrap();
+        assert_eq!(wal.size_bytes(), kept * SEGMENT, "{memtable_mib} MiB");
     }
 }
 
@@ -187,11 +188,11 @@ fn an_error_on_the_way_to_a_used_file_is_final_and_loses_nothing_acknowledged() 
     }
 }
 
-/// A log of format 1 with these frames: each sector a tag and 511 bytes, zeros behind them.
+/// A WAL of format 1 with these frames: each sector a tag and 511 bytes, zeros behind them.
 fn of_format_1(frames: &[Vec<u8>]) -> SimFs {
     let disk = SimFs::new();
     let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
-    drop(LocalLog::create(fs, dir(), ID, SEGMENT).unwrap());
+    drop(LocalWal::create(fs, dir(), ID, SEGMENT).unwrap());
     let mut header = disk.contents(file(1)).unwrap()[..56].to_vec();
     (header[8], header[10], header[12]) = (1, 0, 0);
     header.extend_from_slice(&crc32fast::hash(&header).to_le_bytes());
@@ -211,19 +212,19 @@ fn of_format_1(frames: &[Vec<u8>]) -> SimFs {
 fn a_log_of_format_1_is_read_cut_and_continued_and_its_files_are_not_used_again() {
     let lengths = [700, 3000, 0, 1500];
     let frames = Bench::with(&lengths).acknowledged;
-    let mut log = check_image(&of_format_1(&frames), &frames);
-    assert_eq!(read_all(&mut log).len(), 5);
+    let mut wal = check_image(&of_format_1(&frames), &frames);
+    assert_eq!(read_all(&mut wal).len(), 5);
     let disk = of_format_1(&frames);
     let last = 4096 + 512 * frames[..3].iter().map(|frame| frame.len().div_ceil(511) as u64).sum::<u64>();
     disk.zero(file(1), last + 512, 512).unwrap();
-    let mut bench = Bench { log: open(&disk).unwrap(), disk, digest: Default::default(), acknowledged: Vec::new() };
-    assert_eq!(bench.log.recovery().cut, Some((Position(4), 4 * 512)));
+    let mut bench = Bench { wal: open(&disk).unwrap(), disk, digest: Default::default(), acknowledged: Vec::new() };
+    assert_eq!(bench.wal.recovery().cut, Some((Position(4), 4 * 512)));
     bench.acknowledged = frames[..3].to_vec();
-    bench.digest = bench.log.recovery().digest;
+    bench.digest = bench.wal.recovery().digest;
     (0..9).for_each(|_| assert!(bench.append(3000).is_ok()));
     assert_eq!(segments(&bench.disk).len(), 4);
     check_image(&bench.disk.crash(CrashStyle::KeepNone, 0), &bench.acknowledged);
-    trim_all(&mut bench.log, Position(13)).unwrap();
+    trim_all(&mut bench.wal, Position(13)).unwrap();
     assert_eq!((spares(&bench.disk), segments(&bench.disk).len()), (2, 1));
     check_image(&bench.disk.crash(CrashStyle::KeepNone, 0), &bench.acknowledged);
 }

@@ -1,17 +1,17 @@
-//! The walk over the log of an open keyspace, a step at a time.
+//! The walk over the WAL of an open keyspace, a step at a time.
 
 use std::sync::Arc;
 
 use super::{Bench, ID, dir, file};
 use crate::fs::{FileSystem, OpenMode, SimFs};
-use crate::model::types::{LogId, Position};
-use crate::wal::LogScrub;
+use crate::model::types::{Position, WalId};
+use crate::wal::WalScrub;
 
 const LENGTHS: [usize; 7] = [700, 3000, 0, 1500, 6000, 300, 2000];
 
-fn scrub(disk: &SimFs, id: LogId) -> LogScrub {
+fn scrub(disk: &SimFs, id: WalId) -> WalScrub {
     let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
-    LogScrub::new(fs, dir(), id)
+    WalScrub::new(fs, dir(), id)
 }
 
 /// Damage as first frame, last frame and message, found by one walk up to `durable`.
@@ -65,7 +65,7 @@ fn a_frame_that_is_damaged_hides_those_behind_it_in_its_segment() {
 #[test]
 fn what_another_log_wrote_is_damage() {
     let bench = Bench::with(&LENGTHS[..3]);
-    let did = scrub(&bench.disk, LogId(7)).step(Position(3), usize::MAX);
+    let did = scrub(&bench.disk, WalId(7)).step(Position(3), usize::MAX);
     let found: Vec<_> = did.damage.iter().map(|found| (found.from.0, found.error.to_string())).collect();
     assert!(
         matches!(found.as_slice(), [(1, header), (1, frame)]
@@ -81,7 +81,7 @@ fn a_segment_that_goes_on_from_another_history_is_damage() {
     for len in LENGTHS {
         let number = other.acknowledged.len() as u64 + 1;
         let mut frame = super::frame(number, 1, len);
-        let position = crate::wal::Log::append(&mut other.log, &mut frame, other.digest).unwrap();
+        let position = crate::wal::Wal::append(&mut other.wal, &mut frame, other.digest).unwrap();
         other.digest = other.digest.chain(frame.stamp(ID, position));
         other.acknowledged.push(Vec::new());
     }

@@ -252,7 +252,7 @@ fn name(error: &Error) -> &'static str {
         Error::NoSpace => "no space",
         Error::Io { .. } => "input/output error",
         Error::Corrupt { .. } => "corrupt",
-        Error::LogMismatch { .. } => "log mismatch",
+        Error::WalMismatch { .. } => "log mismatch",
         _ => "another error",
     }
 }

@@ -254,7 +254,7 @@ impl Cut<'_> {
 
     fn open(&mut self, image: &SimFs, allowed: &[Arc<World>]) -> Result<Arc<World>, Wrong> {
         // A small bound makes recovery bring parts to base.
-        let options = Options { recent_changes: *self.rng.pick(&[6, 1_000_000]), ..options() };
+        let options = Options { memtable_changes: *self.rng.pick(&[6, 1_000_000]), ..options() };
         let keyspace = open(image, self.clock, self.rng.number(), options)?;
         keyspace.rest();
         let world = World::find(allowed, &keyspace)?;

@@ -131,7 +131,7 @@ impl Life {
             self.keyspace.freeze();
             while self.turn()?.is_some() {}
             // After a flush has found no space, one turn only measures the volume.
-            if self.keyspace.part_waits() {
+            if self.keyspace.memtable_awaits_flush() {
                 while self.turn()?.is_some() {}
             }
         }

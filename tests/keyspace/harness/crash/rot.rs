@@ -165,7 +165,7 @@ impl Case<'_> {
     fn examine(&self, disk: &SimFs, rng: &mut Rng) -> Result<End, Wrong> {
         let before = disk.restart();
         let keyspace = match open(disk, self.clock, rng.number(), options()) {
-            Err(Error::Corrupt { .. } | Error::LogMismatch { .. } | Error::Io { .. }) => return Ok(End::Refused),
+            Err(Error::Corrupt { .. } | Error::WalMismatch { .. } | Error::Io { .. }) => return Ok(End::Refused),
             opened => opened?,
         };
         keyspace.rest();

@@ -129,7 +129,7 @@ impl World {
     /// Lists at a revision that may be compacted.
     fn check_kept_history(&self, keyspace: &Keyspace, rng: &mut Rng) -> Result<(), Wrong> {
         let view = keyspace.history();
-        let revision = rng.between(view.floor().0, self.model.compacted.max(view.floor().0));
+        let revision = rng.between(view.oldest_retained().0, self.model.compacted.max(view.oldest_retained().0));
         let (versions, _) = view.scan(&storage::KeyRange::all(), Revision(revision), usize::MAX)?;
         let mut found = Vec::new();
         for version in versions.iter().filter(|version| !version.is_deletion()) {
@@ -206,7 +206,7 @@ impl World {
     /// After everything was flushed and swept: below the oldest retained revision each key has one version at most, a
     /// put, and none if it was changed at that revision.
     pub fn check_swept(&self, keyspace: &Keyspace) -> Result<(), Wrong> {
-        let compacted = keyspace.history().floor().min(Revision(self.model.compacted));
+        let compacted = keyspace.history().oldest_retained().min(Revision(self.model.compacted));
         let stored = stored_changes(keyspace, compacted)?;
         let mut newest = BTreeMap::new();
         for change in stored.iter().rev() {

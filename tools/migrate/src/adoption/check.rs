@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use storage::dir::{Entry, HandBack};
 use storage::fs::{FileSystem, RealFs};
-use storage::migration::{DataSize, LogKind, estimate_import};
+use storage::migration::{DataSize, WalKind, estimate_import};
 use storage::{AlarmKind, Error, MemberId, Options};
 
 use super::etcd_member::EtcdMember;
@@ -110,7 +110,7 @@ impl MigrationCheck<'_> {
         let volume = RealFs.volume(self.dir);
         let volume = volume.map_err(|error| Error::io(format!("measuring {}", self.dir.display()), &error))?;
         let free = volume.free + written_bytes;
-        let log = if self.becomes_member(etcd) { LogKind::Shared } else { LogKind::Local };
+        let log = if self.becomes_member(etcd) { WalKind::Shared } else { WalKind::Local };
         let needed = data.space_needed(self.options, log);
 
         let contents = match data.used_bytes {

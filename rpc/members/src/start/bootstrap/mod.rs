@@ -11,7 +11,7 @@ use cluster::RaftStore;
 use cluster::guards::defect::{Defect, keep_outvoted, open_log};
 use cluster::start::{LogState, LogStep};
 use storage::fs::RealFs;
-use storage::wal::{LocalLog, Log};
+use storage::wal::{LocalWal, Log};
 use storage::{Error, MemberDirectory};
 use tracing::warn;
 
@@ -61,7 +61,7 @@ impl OpenRecords {
         }
     }
 
-    fn on(directory: MemberDirectory, log: LocalLog, corrupt_file: Option<Error>) -> Result<OpenRecords, StartError> {
+    fn on(directory: MemberDirectory, log: LocalWal, corrupt_file: Option<Error>) -> Result<OpenRecords, StartError> {
         let (cluster, from) = directory.ids();
         let own = PeerGreeting { cluster, from, directory: log.id().0, ..PeerGreeting::default() };
         Ok(OpenRecords { directory, store: RaftStore::open(log).map_err(error_of_log)?, own, corrupt_file })

@@ -1,8 +1,8 @@
-//! Rows of `history` whose value is encoded: compressed, or a delta from the key's next version.
+//! Rows of `changes` whose value is encoded: compressed, or a delta from the key's next version.
 
 use super::{
-    CHECKSUM_BYTES, COMPRESSED, DELTA, HistoryValue, SMALL_ROW_BYTES, is_chunk, push_head, push_varint,
-    read_history_row, sealed,
+    CHECKSUM_BYTES, COMPRESSED, ChangeValue, DELTA, SMALL_ROW_BYTES, is_chunk, push_head, push_varint, read_change_row,
+    sealed,
 };
 use crate::model::error::Error;
 use crate::model::fields::Fields;
@@ -62,7 +62,7 @@ pub(crate) fn encoding(key: &[u8], row: &[u8]) -> Option<Encoding> {
     if is_chunk(key) || !matches!(row.get(CHECKSUM_BYTES), Some(&(COMPRESSED | DELTA))) {
         return None;
     }
-    if let HistoryValue::Encoded { encoding, .. } = read_history_row(key, row).ok()?.value {
+    if let ChangeValue::Encoded { encoding, .. } = read_change_row(key, row).ok()?.value {
         Some(encoding)
     } else {
         None

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use super::{IN_HISTORY, INLINE, INLINE_MAX_BYTES, TOMBSTONE, push_varint, row_name, seal, split_index_key, unseal};
+use super::{IN_CHANGES, INLINE, INLINE_MAX_BYTES, TOMBSTONE, push_varint, row_name, seal, split_index_key, unseal};
 use crate::db::{IndexValue, Version};
 use crate::model::change::{Change, ChangeKind};
 use crate::model::error::Error;
@@ -24,7 +24,7 @@ const PRECEDES: u8 = 0x04;
 const SAME_LEASE: u8 = 0x08;
 /// The version is the first change of its revision, so `sub` is 0.
 const FIRST_CHANGE: u8 = 0x10;
-/// The value lies in `history`, and is as long as that of the next newer version.
+/// The value lies in `changes`, and is as long as that of the next newer version.
 const SAME_LENGTH: u8 = 0x20;
 const FLAGS: u8 = KIND_BITS | PRECEDES | SAME_LEASE | FIRST_CHANGE | SAME_LENGTH;
 
@@ -39,8 +39,8 @@ const RUN_PUTS_INLINE: i64 = 16;
 pub(crate) enum Stored<'a> {
     /// In the row of `index`.
     Inline(&'a [u8]),
-    /// In `history`. The number is the value's length.
-    History(u64),
+    /// In `changes`. The number is the value's length.
+    InChanges(u64),
 }
 
 /// A `Version` that borrows its value from a row of `index`.
@@ -55,7 +55,7 @@ impl Indexed<'_> {
         let Version::Put { create, version, lease, value } = version else { return Indexed::Tombstone };
         let value = match value {
             IndexValue::Inline(value) => Stored::Inline(value),
-            IndexValue::History(len) => Stored::History(*len),
+            IndexValue::InChanges(len) => Stored::InChanges(*len),
         };
         Indexed::Put { create: *create, version: *version, lease: *lease, value }
     }
@@ -64,7 +64,7 @@ impl Indexed<'_> {
         match self {
             Indexed::Tombstone => TOMBSTONE,
             Indexed::Put { value: Stored::Inline(_), .. } => INLINE,
-            Indexed::Put { value: Stored::History(_), .. } => IN_HISTORY,
+            Indexed::Put { value: Stored::InChanges(_), .. } => IN_CHANGES,
         }
     }
 
@@ -73,7 +73,7 @@ impl Indexed<'_> {
         match self {
             Indexed::Tombstone => 0,
             Indexed::Put { value: Stored::Inline(value), .. } => value.len() as u64,
-            Indexed::Put { value: Stored::History(len), .. } => *len,
+            Indexed::Put { value: Stored::InChanges(len), .. } => *len,
         }
     }
 
@@ -88,7 +88,7 @@ impl Indexed<'_> {
             Indexed::Put { create, version, lease, value } => {
                 let value = match value {
                     Stored::Inline(value) => IndexValue::Inline(Bytes::copy_from_slice(value)),
-                    Stored::History(len) => IndexValue::History(len),
+                    Stored::InChanges(len) => IndexValue::InChanges(len),
                 };
                 Version::Put { create, version, lease, value }
             }
@@ -99,14 +99,14 @@ impl Indexed<'_> {
 /// A version of a key, with the revision pair at which it was written.
 pub(crate) type VersionAt = (RevisionPair, Version);
 
-/// The entry of a change in `index`. This decides whether the value lies there or in `history`.
+/// The entry of a change in `index`. This decides whether the value lies there or in `changes`.
 pub(crate) fn version_at(change: &Change) -> VersionAt {
     let version = match &change.kind {
         ChangeKind::Tombstone => Version::Tombstone,
         ChangeKind::Put { create, version, lease, value } => {
             let inline = value.len() <= INLINE_MAX_BYTES;
             let value =
-                if inline { IndexValue::Inline(value.clone()) } else { IndexValue::History(value.len() as u64) };
+                if inline { IndexValue::Inline(value.clone()) } else { IndexValue::InChanges(value.len() as u64) };
             Version::Put { create: *create, version: *version, lease: *lease, value }
         }
     };
@@ -114,14 +114,14 @@ pub(crate) fn version_at(change: &Change) -> VersionAt {
 }
 
 /// True if this version starts a new row. That depends on the version alone, and not on which changes were flushed
-/// together, because a copy of base is compared with the original row by row.
+/// together, because a copy of the database file is compared with the original row by row.
 pub(crate) fn begins_row(version: &Version) -> bool {
     match version {
         Version::Tombstone => false,
         Version::Put { version, value, .. } => {
             let puts_max = match value {
                 IndexValue::Inline(_) => small!(RUN_PUTS_INLINE, 3),
-                IndexValue::History(_) => small!(RUN_PUTS, 4),
+                IndexValue::InChanges(_) => small!(RUN_PUTS, 4),
             };
             *version == 1 || version % puts_max == 0
         }
@@ -146,7 +146,7 @@ pub(crate) fn push_indexed(out: &mut Vec<u8>, only: Indexed<'_>) {
         push_varint(out, lease.cast_unsigned());
         match value {
             Stored::Inline(value) => out.extend_from_slice(value),
-            Stored::History(len) => push_varint(out, len),
+            Stored::InChanges(len) => push_varint(out, len),
         }
     }
 }
@@ -164,7 +164,7 @@ fn read_single<'a>(kind: u8, reader: &mut Fields<'a>) -> Result<Indexed<'a>, Err
         let create = Revision(reader.varint()?.cast_signed());
         let version = reader.varint()?.cast_signed();
         let lease = reader.varint()?.cast_signed();
-        let value = if kind == INLINE { Stored::Inline(reader.rest()) } else { Stored::History(reader.varint()?) };
+        let value = if kind == INLINE { Stored::Inline(reader.rest()) } else { Stored::InChanges(reader.varint()?) };
         Indexed::Put { create, version, lease, value }
     };
     reader.end()?;
@@ -217,8 +217,8 @@ fn push_next_of_run(out: &mut Vec<u8>, oldest: RevisionPair, newer: Option<&Vers
                 push_varint(out, value.len() as u64);
                 out.extend_from_slice(value);
             }
-            IndexValue::History(len) if newer.is_some_and(|newer| newer.length == Some(*len)) => flags |= SAME_LENGTH,
-            IndexValue::History(len) => push_varint(out, *len),
+            IndexValue::InChanges(len) if newer.is_some_and(|newer| newer.length == Some(*len)) => flags |= SAME_LENGTH,
+            IndexValue::InChanges(len) => push_varint(out, *len),
         }
     }
 
@@ -233,7 +233,7 @@ struct RowNumbers {
     create: i64,
     version: i64,
     lease: i64,
-    /// The length of a value in `history`.
+    /// The length of a value in `changes`.
     length: Option<u64>,
 }
 
@@ -241,7 +241,7 @@ fn numbers(version: &Version) -> RowNumbers {
     match version {
         Version::Tombstone => RowNumbers { create: 0, version: 0, lease: 0, length: None },
         Version::Put { create, version, lease, value } => {
-            let length = if let IndexValue::History(len) = value { Some(*len) } else { None };
+            let length = if let IndexValue::InChanges(len) = value { Some(*len) } else { None };
             RowNumbers { create: create.0, version: *version, lease: *lease, length }
         }
     }
@@ -263,7 +263,7 @@ pub(crate) fn read_index_row<'a>(key: &[u8], row: &'a [u8]) -> Result<Versions<'
     let kind = reader.u8()?;
     let state = match kind {
         RUN => RunState::Run { newer: None },
-        TOMBSTONE | INLINE | IN_HISTORY => RunState::Single(kind),
+        TOMBSTONE | INLINE | IN_CHANGES => RunState::Single(kind),
         other => return Err(Error::corrupt("index", format!("unknown kind {other}"))),
     };
     Ok(Versions { reader, oldest, state })
@@ -340,14 +340,14 @@ impl<'a> Versions<'a> {
                 let len = reader.varint()?;
                 Stored::Inline(reader.take(len)?)
             }
-            IN_HISTORY if flags & SAME_LENGTH != 0 => {
-                Stored::History(newer_put()?.length.ok_or_else(|| corrupt("refers to a length that is not there"))?)
+            IN_CHANGES if flags & SAME_LENGTH != 0 => {
+                Stored::InChanges(newer_put()?.length.ok_or_else(|| corrupt("refers to a length that is not there"))?)
             }
-            IN_HISTORY => Stored::History(reader.varint()?),
+            IN_CHANGES => Stored::InChanges(reader.varint()?),
             other => return Err(corrupt(&format!("has a version of kind {other}"))),
         };
 
-        let length = if let Stored::History(len) = value { Some(len) } else { None };
+        let length = if let Stored::InChanges(len) = value { Some(len) } else { None };
         let put = Indexed::Put { create: Revision(create), version, lease, value };
         Ok((at, put, Some(RowNumbers { create, version, lease, length })))
     }

@@ -1,6 +1,6 @@
-//! Encodes the row keys of `index` and `history`, so that redb's byte order is the order that MVCC reads need.
+//! Encodes the row keys of `index` and `changes`, so that redb's byte order is the order that MVCC reads need.
 //!
-//! `index` sorts by user key, and within a key by revision, newest first. `history` sorts by revision, oldest first.
+//! `index` sorts by user key, and within a key by revision, newest first. `changes` sorts by revision, oldest first.
 //!
 //! A row key of `index` is a *prefix* and an inverted revision pair. The prefix is the user key, with each 0x00 escaped
 //! as 0x00 0xFF, and the terminator 0x00 0x01. The terminator sorts below any byte that a longer user key could have
@@ -75,8 +75,8 @@ pub(crate) fn unescape(prefix: &[u8]) -> Result<Bytes, Error> {
     Ok(Bytes::from(key))
 }
 
-/// The row key in `history` of the version at `at`.
-pub(crate) fn history_key(at: RevisionPair) -> [u8; PAIR_BYTES] {
+/// The row key in `changes` of the version at `at`.
+pub(crate) fn change_key(at: RevisionPair) -> [u8; PAIR_BYTES] {
     let mut out = [0; PAIR_BYTES];
     let (main, sub) = out.split_at_mut(PAIR_BYTES / 2);
     main.copy_from_slice(&at.main.0.to_be_bytes());
@@ -84,19 +84,19 @@ pub(crate) fn history_key(at: RevisionPair) -> [u8; PAIR_BYTES] {
     out
 }
 
-/// Decodes a row key that `history_key` has made.
-pub(crate) fn read_history_key(key: &[u8]) -> Result<RevisionPair, Error> {
+/// Decodes a row key that `change_key` has made.
+pub(crate) fn read_change_key(key: &[u8]) -> Result<RevisionPair, Error> {
     let mut reader = Fields::new("history", key);
     let at = RevisionPair { main: Revision(reader.i64()?), sub: reader.i64()? };
     reader.end()?;
     Ok(at)
 }
 
-/// The row key in `history` of a further chunk of the value at `at`. Such chunks are numbered from 1.
+/// The row key in `changes` of a further chunk of the value at `at`. Such chunks are numbered from 1.
 pub(crate) fn chunk_key(at: RevisionPair, number: u32) -> [u8; CHUNK_KEY_BYTES] {
     let mut out = [0; CHUNK_KEY_BYTES];
     let (pair, last) = out.split_at_mut(PAIR_BYTES);
-    pair.copy_from_slice(&history_key(at));
+    pair.copy_from_slice(&change_key(at));
     last.copy_from_slice(&number.to_be_bytes());
     out
 }
@@ -106,13 +106,13 @@ pub(crate) fn is_chunk(key: &[u8]) -> bool {
     key.len() == CHUNK_KEY_BYTES
 }
 
-/// Decodes any row key of `history` into the revision pair and the number of the chunk, which is 0 for the first row.
+/// Decodes any row key of `changes` into the revision pair and the number of the chunk, which is 0 for the first row.
 pub(crate) fn read_revision_key(key: &[u8]) -> Result<(RevisionPair, u32), Error> {
     match key.split_first_chunk::<PAIR_BYTES>() {
         Some((pair, number)) if is_chunk(key) => {
             let mut reader = Fields::new("history", number);
-            Ok((read_history_key(pair)?, reader.u32()?))
+            Ok((read_change_key(pair)?, reader.u32()?))
         }
-        _ => Ok((read_history_key(key)?, 0)),
+        _ => Ok((read_change_key(key)?, 0)),
     }
 }

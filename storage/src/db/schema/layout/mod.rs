@@ -1,9 +1,9 @@
-//! The bytes of base's rows. Each version of a key has an entry in `index`, by key, and a row in `history`, by
-//! revision.
+//! The bytes of the database file's rows. Each version of a key has an entry in `index`, by key, and a row in
+//! `changes`, by revision.
 //!
 //! An entry in `index` is a tombstone, or a put with its version triple: the create revision and the version are in the
 //! payload, and the mod revision is `main`. A value of up to `INLINE_MAX_BYTES` lies in `index` too, and a larger one
-//! in `history`. `main` and `sub` are the revision, and the number of the change within it.
+//! in `changes`. `main` and `sub` are the revision, and the number of the change within it.
 //!
 //! In the diagrams, `·` separates fields, and a number without a type is a varint. Fixed-width numbers are big-endian,
 //! so their bytes sort as the numbers do. Every row of every table begins with a CRC-32 of its key and payload:
@@ -25,7 +25,7 @@
 //!
 //! The escaping keeps the rows of a key together, because no escaped key is a prefix of another. Inverting the revision
 //! puts the newest row first. So one seek to (key, revision) finds the row with the newest version at or below that
-//! revision. The row repeats the length of a value in `history`, so that bytes are counted without fetching the value.
+//! revision. The row repeats the length of a value in `changes`, so that bytes are counted without fetching the value.
 //!
 //! The key of a run names its oldest version. The newest entry's `distance` is its revision minus that of the key.
 //! Any other entry's `distance` is the next newer revision minus its own. Each flag omits a field:
@@ -35,9 +35,9 @@
 //! | 0x04 | `create` is that of the next newer version, and `version` is one less |
 //! | 0x08 | `lease` is that of the next newer version |
 //! | 0x10 | `sub` is 0 |
-//! | 0x20 | the value lies in `history`, and is as long as that of the next newer version |
+//! | 0x20 | the value lies in `changes`, and is as long as that of the next newer version |
 //!
-//! # `history`
+//! # `changes`
 //!
 //! ```text
 //! key      main i64 · sub i64
@@ -66,7 +66,7 @@
 //! marks       milliseconds u64      → revision i64
 //! access      a kind · a name       → see `access_rows.rs`
 //! meta        a name                → see `meta.rs`, `features.rs`, `compression.rs`, `kept_history.rs`,
-//!                                     `kept_index.rs`, `row_count.rs`, `value_files.rs` and `tally/rows.rs`
+//!                                     `kept_index.rs`, `row_count.rs`, `value_files.rs` and `kept_size/rows.rs`
 //! ```
 
 use crate::memtable::rows::ValueLocation;
@@ -92,15 +92,15 @@ pub(crate) use index::{
     read_indexed, version_at, versions_of,
 };
 pub(crate) use key::{
-    PAIR_BYTES, after_key, chunk_key, history_key, index_key, is_chunk, key_prefix, read_history_key,
-    read_revision_key, split_index_key, unescape,
+    PAIR_BYTES, after_key, change_key, chunk_key, index_key, is_chunk, key_prefix, read_change_key, read_revision_key,
+    split_index_key, unescape,
 };
 pub(crate) use names::{Quoted, row_name};
 
-// The kinds of rows in `history`. `index` shares the first three.
+// The kinds of rows in `changes`. `index` shares the first three.
 const TOMBSTONE: u8 = 0;
 const INLINE: u8 = 1;
-const IN_HISTORY: u8 = 2;
+const IN_CHANGES: u8 = 2;
 const CUT: u8 = 3;
 const IN_VALUE_FILE: u8 = 4;
 const COMPRESSED: u8 = 5;
@@ -114,9 +114,9 @@ const SMALL_ROW_BYTES: usize = 64;
 /// A row's key and its sealed value.
 pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
-/// What the first row of a version in `history` says about the value.
+/// What the first row of a version in `changes` says about the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HistoryValue<'a> {
+pub(crate) enum ChangeValue<'a> {
     Tombstone,
     /// The value is small, and lies in `index`.
     InIndex,
@@ -136,36 +136,36 @@ pub(crate) enum HistoryValue<'a> {
     },
 }
 
-impl<'a> HistoryValue<'a> {
+impl<'a> ChangeValue<'a> {
     /// The length of the whole value; `None` for a tombstone, and for a value in `index`.
     pub(crate) fn len(&self) -> Option<u64> {
         match self {
-            HistoryValue::Tombstone | HistoryValue::InIndex => None,
-            HistoryValue::Here(value) => Some(value.len() as u64),
-            HistoryValue::Cut { len, .. } => Some(*len),
-            HistoryValue::Encoded { encoding, .. } => Some(encoding.len),
-            HistoryValue::InValueFile(value) => Some(value.len.into()),
+            ChangeValue::Tombstone | ChangeValue::InIndex => None,
+            ChangeValue::Here(value) => Some(value.len() as u64),
+            ChangeValue::Cut { len, .. } => Some(*len),
+            ChangeValue::Encoded { encoding, .. } => Some(encoding.len),
+            ChangeValue::InValueFile(value) => Some(value.len.into()),
         }
     }
 
     /// The bytes of the value, plain or encoded, that lie in this row.
     pub(crate) fn chunk(&self) -> &'a [u8] {
         match self {
-            HistoryValue::Tombstone | HistoryValue::InIndex | HistoryValue::InValueFile(_) => &[],
-            HistoryValue::Here(chunk) | HistoryValue::Cut { chunk, .. } | HistoryValue::Encoded { chunk, .. } => chunk,
+            ChangeValue::Tombstone | ChangeValue::InIndex | ChangeValue::InValueFile(_) => &[],
+            ChangeValue::Here(chunk) | ChangeValue::Cut { chunk, .. } | ChangeValue::Encoded { chunk, .. } => chunk,
         }
     }
 }
 
-/// A row of `history`.
+/// A row of `changes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct HistoryRow<'a> {
+pub(crate) struct ChangeRow<'a> {
     pub(crate) key: &'a [u8],
-    pub(crate) value: HistoryValue<'a>,
+    pub(crate) value: ChangeValue<'a>,
 }
 
-/// Encodes a change as a single row of `history`. Here and below, `key` is the row's key, which the checksum covers.
-pub(crate) fn history_row(key: &[u8], change: &Change) -> Vec<u8> {
+/// Encodes a change as a single row of `changes`. Here and below, `key` is the row's key, which the checksum covers.
+pub(crate) fn change_row(key: &[u8], change: &Change) -> Vec<u8> {
     let kind = match &change.kind {
         ChangeKind::Tombstone => TOMBSTONE,
         ChangeKind::Put { value, .. } if value.len() <= INLINE_MAX_BYTES => INLINE,
@@ -174,15 +174,15 @@ pub(crate) fn history_row(key: &[u8], change: &Change) -> Vec<u8> {
     sealed(key, head_len(&change.key, None), |out| push_head(out, kind, &change.key))
 }
 
-/// Encodes a row of `history` that contains a whole value.
+/// Encodes a row of `changes` that contains a whole value.
 pub(crate) fn value_row(key: &[u8], user_key: &[u8], value: &[u8]) -> Vec<u8> {
     sealed(key, head_len(user_key, None) + value.len(), |out| {
-        push_head(out, IN_HISTORY, user_key);
+        push_head(out, IN_CHANGES, user_key);
         out.extend_from_slice(value);
     })
 }
 
-/// Encodes a row of `history` that points into a value file.
+/// Encodes a row of `changes` that points into a value file.
 pub(crate) fn pointer_row(key: &[u8], user_key: &[u8], value: ValuePointer) -> Vec<u8> {
     sealed(key, SMALL_ROW_BYTES + user_key.len(), |out| {
         push_head(out, IN_VALUE_FILE, user_key);
@@ -192,12 +192,12 @@ pub(crate) fn pointer_row(key: &[u8], user_key: &[u8], value: ValuePointer) -> V
     })
 }
 
-/// The pointer in a row of `history`; `None` if the row has none or is corrupt. Verifies only the rows that have one.
+/// The pointer in a row of `changes`; `None` if the row has none or is corrupt. Verifies only the rows that have one.
 pub(crate) fn pointer(key: &[u8], row: &[u8]) -> Option<ValuePointer> {
     if is_chunk(key) || row.get(CHECKSUM_BYTES) != Some(&IN_VALUE_FILE) {
         return None;
     }
-    if let HistoryValue::InValueFile(value) = read_history_row(key, row).ok()?.value { Some(value) } else { None }
+    if let ChangeValue::InValueFile(value) = read_change_row(key, row).ok()?.value { Some(value) } else { None }
 }
 
 /// Encodes the first row of a value that is split into chunks. `len` is the length of the whole value.
@@ -209,7 +209,7 @@ pub(crate) fn cut_row(key: &[u8], user_key: &[u8], len: usize, chunk: &[u8]) -> 
     })
 }
 
-/// The length of a row of `history` without the bytes of its value. `len` is the value's length if the value is split
+/// The length of a row of `changes` without the bytes of its value. `len` is the value's length if the value is split
 /// into chunks, because only then the row stores it.
 pub(crate) fn head_len(user_key: &[u8], len: Option<usize>) -> usize {
     let lengths = varint_len(user_key.len() as u64) + len.map_or(0, |len| varint_len(len as u64));
@@ -227,36 +227,36 @@ pub(crate) fn chunk_row(key: &[u8], chunk: &[u8]) -> Vec<u8> {
     sealed(key, CHECKSUM_BYTES + chunk.len(), |out| out.extend_from_slice(chunk))
 }
 
-/// Verifies and decodes the first row of a version in `history`.
-pub(crate) fn read_history_row<'a>(key: &[u8], row: &'a [u8]) -> Result<HistoryRow<'a>, Error> {
-    history_payload(unseal("history", key, row)?)
+/// Verifies and decodes the first row of a version in `changes`.
+pub(crate) fn read_change_row<'a>(key: &[u8], row: &'a [u8]) -> Result<ChangeRow<'a>, Error> {
+    change_payload(unseal("history", key, row)?)
 }
 
 /// Decodes such a row without verifying its checksum. The caller must have done that.
-pub(crate) fn checked_history_row(row: &[u8]) -> Result<HistoryRow<'_>, Error> {
-    history_payload(Fields::new("history", row.get(CHECKSUM_BYTES..).unwrap_or_default()))
+pub(crate) fn checked_change_row(row: &[u8]) -> Result<ChangeRow<'_>, Error> {
+    change_payload(Fields::new("history", row.get(CHECKSUM_BYTES..).unwrap_or_default()))
 }
 
-fn history_payload(mut reader: Fields<'_>) -> Result<HistoryRow<'_>, Error> {
+fn change_payload(mut reader: Fields<'_>) -> Result<ChangeRow<'_>, Error> {
     let kind = reader.u8()?;
     let len = reader.varint()?;
     let key = reader.take(len)?;
     let value = match kind {
-        TOMBSTONE => HistoryValue::Tombstone,
-        INLINE => HistoryValue::InIndex,
-        IN_HISTORY => HistoryValue::Here(reader.rest()),
+        TOMBSTONE => ChangeValue::Tombstone,
+        INLINE => ChangeValue::InIndex,
+        IN_CHANGES => ChangeValue::Here(reader.rest()),
         IN_VALUE_FILE => {
             let location = ValueLocation { segment: Position(reader.varint()?), offset: reader.varint()? };
-            HistoryValue::InValueFile(ValuePointer { location, len: reader.u32()?, checksum: reader.u32()? })
+            ChangeValue::InValueFile(ValuePointer { location, len: reader.u32()?, checksum: reader.u32()? })
         }
-        CUT => HistoryValue::Cut { len: reader.varint()?, chunk: reader.rest() },
+        CUT => ChangeValue::Cut { len: reader.varint()?, chunk: reader.rest() },
         COMPRESSED | DELTA => {
-            HistoryValue::Encoded { encoding: Encoding::read(kind, &mut reader)?, chunk: reader.rest() }
+            ChangeValue::Encoded { encoding: Encoding::read(kind, &mut reader)?, chunk: reader.rest() }
         }
         other => return Err(Error::corrupt("history", format!("unknown kind {other}"))),
     };
     reader.end()?;
-    Ok(HistoryRow { key, value })
+    Ok(ChangeRow { key, value })
 }
 
 /// Verifies a row with a further chunk of a value, and returns the chunk.

@@ -81,7 +81,7 @@ fn revision_name(at: RevisionPair) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{chunk_key, history_key, index_key, key_prefix};
+    use super::super::{change_key, chunk_key, index_key, key_prefix};
     use super::*;
     use crate::model::types::Revision;
 
@@ -100,7 +100,7 @@ mod tests {
         let third = RevisionPair { sub: 2, ..first };
         for (table, key, name) in [
             ("index", index_key(&key_prefix(b"a"), first), "the row of key \"a\" at revision 5"),
-            ("history", history_key(third).to_vec(), "the row of revision 5 (change 3)"),
+            ("history", change_key(third).to_vec(), "the row of revision 5 (change 3)"),
             ("history", chunk_key(first, 2).to_vec(), "the row of piece 2 of revision 5"),
             ("lease_keys", b"\0\0\0\0\0\0\0\x1fa".to_vec(), "the row of key \"a\" on lease 000000000000001f"),
             ("access", b"uroot".to_vec(), "the row of user \"root\""),

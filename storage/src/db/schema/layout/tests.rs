@@ -40,60 +40,60 @@ fn keys_are_these_bytes() {
     assert_eq!(hex(&key), "6b00ff0001fffffffffffffefdfffffffffffffffc");
     assert_eq!(split_index_key(&key).unwrap(), (prefix.as_slice(), at(258, 3)));
     assert_eq!(unescape(&prefix).unwrap(), &b"k\0"[..]);
-    assert_eq!(hex(&history_key(at(258, 3))), "00000000000001020000000000000003");
-    assert_eq!(read_history_key(&history_key(at(258, 3))).unwrap(), at(258, 3));
+    assert_eq!(hex(&change_key(at(258, 3))), "00000000000001020000000000000003");
+    assert_eq!(read_change_key(&change_key(at(258, 3))).unwrap(), at(258, 3));
 }
 
 #[test]
 fn rows_are_these_bytes() {
     let index = index_key(&key_prefix(b"k\0"), at(258, 3));
-    let history = history_key(at(258, 3));
+    let changes = change_key(at(258, 3));
     let (tombstone, inline, large) = (change(None), change(Some(b"v")), change(Some(&[7; 65])));
     assert_eq!(hex(&single(&index, &tombstone)), TOMBSTONE_INDEX);
     assert_eq!(hex(&single(&index, &inline)), INLINE_INDEX);
     assert_eq!(hex(&single(&index, &large)), LARGE_INDEX);
-    assert_eq!(hex(&history_row(&history, &tombstone)), TOMBSTONE_HISTORY);
-    assert_eq!(hex(&history_row(&history, &inline)), INLINE_HISTORY);
-    assert_eq!(hex(&history_row(&history, &large)), format!("{LARGE_HISTORY}{}", "07".repeat(65)));
+    assert_eq!(hex(&change_row(&changes, &tombstone)), TOMBSTONE_CHANGE);
+    assert_eq!(hex(&change_row(&changes, &inline)), INLINE_CHANGE);
+    assert_eq!(hex(&change_row(&changes, &large)), format!("{LARGE_CHANGE}{}", "07".repeat(65)));
     assert_eq!(hex(&seal(b"format", |out| out.extend(3_u32.to_be_bytes()))), FORMAT_ROW);
 }
 
 #[test]
 fn rows_of_a_cut_value_are_these_bytes() {
-    let (history, second) = (history_key(at(258, 3)), chunk_key(at(258, 3), 7));
+    let (changes, second) = (change_key(at(258, 3)), chunk_key(at(258, 3), 7));
     assert_eq!(hex(&second), "0000000000000102000000000000000300000007");
     assert_eq!(
-        (read_revision_key(&second).unwrap(), read_revision_key(&history).unwrap()),
+        (read_revision_key(&second).unwrap(), read_revision_key(&changes).unwrap()),
         ((at(258, 3), 7), (at(258, 3), 0))
     );
-    assert!(is_chunk(&second) && !is_chunk(&history));
+    assert!(is_chunk(&second) && !is_chunk(&changes));
     assert!((0..30).filter(|len| ![16, 20].contains(len)).all(|len| read_revision_key(&vec![0; len]).is_err()));
-    let row = cut_row(&history, b"k\0", 300, &[7; 2]);
-    assert_eq!(hex(&row), CUT_HISTORY);
+    let row = cut_row(&changes, b"k\0", 300, &[7; 2]);
+    assert_eq!(hex(&row), CUT_CHANGE);
     assert_eq!(row.len(), head_len(b"k\0", Some(300)) + 2);
-    let whole = history_row(&history, &change(Some(&[7; 300])));
+    let whole = change_row(&changes, &change(Some(&[7; 300])));
     assert_eq!(whole.len(), head_len(b"k\0", None) + 300);
-    let read = read_history_row(&history, &row).unwrap();
-    assert_eq!(read, HistoryRow { key: b"k\0", value: HistoryValue::Cut { len: 300, chunk: &[7; 2] } });
-    assert_eq!(checked_history_row(&row).unwrap(), read);
+    let read = read_change_row(&changes, &row).unwrap();
+    assert_eq!(read, ChangeRow { key: b"k\0", value: ChangeValue::Cut { len: 300, chunk: &[7; 2] } });
+    assert_eq!(checked_change_row(&row).unwrap(), read);
     let chunk = chunk_row(&second, &[7; 3]);
     assert_eq!(hex(&chunk), CHUNK);
     assert_eq!(read_chunk(&second, &chunk).unwrap(), [7; 3]);
-    let tried = damaged(&row, |row| read_history_row(&history, row).is_err())
-        + damaged(&history, |key| read_history_row(key, &row).is_err())
+    let tried = damaged(&row, |row| read_change_row(&changes, row).is_err())
+        + damaged(&changes, |key| read_change_row(key, &row).is_err())
         + damaged(&chunk, |row| read_chunk(&second, row).is_err())
         + damaged(&second, |key| read_chunk(key, &chunk).is_err());
     assert_eq!(tried, 9 * (12 + 16 + 7 + 20));
 }
 
-const CUT_HISTORY: &str = "0f1d482703026b00ac020707";
+const CUT_CHANGE: &str = "0f1d482703026b00ac020707";
 const CHUNK: &str = "b594e0df070707";
 const TOMBSTONE_INDEX: &str = "55db5ec200";
 const INLINE_INDEX: &str = "f0ba97c80102ac02ffffffffffffffffff0176";
 const LARGE_INDEX: &str = "597a58be0202ac02ffffffffffffffffff0141";
-const TOMBSTONE_HISTORY: &str = "30abd36200026b00";
-const INLINE_HISTORY: &str = "8817b40701026b00";
-const LARGE_HISTORY: &str = "1903c50902026b00";
+const TOMBSTONE_CHANGE: &str = "30abd36200026b00";
+const INLINE_CHANGE: &str = "8817b40701026b00";
+const LARGE_CHANGE: &str = "1903c50902026b00";
 const FORMAT_ROW: &str = "ee4e22b600000003";
 
 fn version(at: RevisionPair, create: i64, version: i64, lease: i64, value: IndexValue) -> VersionAt {
@@ -104,13 +104,13 @@ fn version(at: RevisionPair, create: i64, version: i64, lease: i64, value: Index
 fn run() -> Vec<VersionAt> {
     let small = |bytes: &'static [u8]| IndexValue::Inline(Bytes::from_static(bytes));
     vec![
-        version(at(2, 1), 2, 1, 0, IndexValue::History(300)),
-        version(at(5, 0), 2, 2, 0, IndexValue::History(300)),
-        version(at(5, 3), 2, 3, 7, IndexValue::History(301)),
+        version(at(2, 1), 2, 1, 0, IndexValue::InChanges(300)),
+        version(at(5, 0), 2, 2, 0, IndexValue::InChanges(300)),
+        version(at(5, 3), 2, 3, 7, IndexValue::InChanges(301)),
         version(at(300, 0), 2, 4, 7, small(b"v")),
         version(at(301, 0), 2, 6, 7, small(b"")),
         (at(302, 0), Version::Tombstone),
-        version(at(303, 0), 303, 1, -1, IndexValue::History(65)),
+        version(at(303, 0), 303, 1, -1, IndexValue::InChanges(65)),
     ]
 }
 
@@ -146,7 +146,7 @@ const RUN_INDEX: &str = concat!(
 #[test]
 fn hot_keys_take_a_few_bytes_a_version() {
     let versions: Vec<_> = (0..64)
-        .map(|n| version(at(1000 + 5000 * n, 0), 1000, n + 64, 0x1234_5678, IndexValue::History(1100)))
+        .map(|n| version(at(1000 + 5000 * n, 0), 1000, n + 64, 0x1234_5678, IndexValue::InChanges(1100)))
         .collect();
     let row = index_row(&index_key(&key_prefix(b"k"), versions[0].0), &versions);
     assert!(row.len() <= 64 * 4 + 20, "{} bytes", row.len());
@@ -157,7 +157,7 @@ fn rows_do_not_depend_on_where_parts_end() {
     let begins = |number, value: &IndexValue| begins_row(&version(at(2, 0), 2, number, 0, value.clone()).1);
     let inline = IndexValue::Inline(Bytes::new());
     let at_border = |value: &IndexValue| (1..=200).filter(|number| begins(*number, value)).collect::<Vec<_>>();
-    assert_eq!(at_border(&IndexValue::History(100)), [1, 64, 128, 192]);
+    assert_eq!(at_border(&IndexValue::InChanges(100)), [1, 64, 128, 192]);
     assert_eq!(at_border(&inline), [1, 16, 32, 48, 64, 80, 96, 112, 128, 144, 160, 176, 192]);
     assert!(!begins_row(&Version::Tombstone));
 }
@@ -208,16 +208,16 @@ fn order_of_bytes_is_order_of_keys_then_newest_first() {
 #[test]
 fn shorter_rows_and_flipped_bits_are_corrupt() {
     let index = index_key(&key_prefix(b"k\0"), at(258, 3));
-    let history = history_key(at(258, 3));
+    let changes = change_key(at(258, 3));
     let mut tried = 0;
     for value in [None, Some(&b""[..]), Some(b"v"), Some(&[7; 64]), Some(&[7; 65])] {
         let change = change(value);
         let row = single(&index, &change);
         tried += damaged(&row, |row| versions_of(&index, row).is_err());
         tried += damaged(&index, |key| versions_of(key, &row).is_err());
-        let row = history_row(&history, &change);
-        tried += damaged(&row, |row| read_history_row(&history, row).is_err());
-        tried += damaged(&history, |key| read_history_row(key, &row).is_err());
+        let row = change_row(&changes, &change);
+        tried += damaged(&row, |row| read_change_row(&changes, row).is_err());
+        tried += damaged(&changes, |key| read_change_row(key, &row).is_err());
     }
     let versions = run();
     let key = index_key(&key_prefix(b"k"), versions[0].0);
@@ -248,13 +248,13 @@ fn payloads_that_have_a_right_checksum_but_make_no_sense_are_corrupt() {
     let refused = |payload: &[u8]| {
         let fill = |out: &mut Vec<u8>| out.extend_from_slice(payload);
         let in_index = versions_of(&index, &seal(&index, fill)).is_err();
-        in_index && read_history_row(&index, &seal(&index, fill)).is_err()
+        in_index && read_change_row(&index, &seal(&index, fill)).is_err()
     };
     assert!(refused(&[]) && refused(&[4, 1, 1, 1]) && refused(&[TOMBSTONE, 9]));
-    assert!(refused(&[IN_HISTORY, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F, 1, 1, 1]));
+    assert!(refused(&[IN_CHANGES, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F, 1, 1, 1]));
     assert!(split_index_key(&[0; 15]).is_err() && split_index_key(&[0; 18]).is_err());
     assert!(unescape(b"a\0b\0\x01").is_err() && unescape(b"a\0\0\x01").is_err() && unescape(b"a").is_err());
-    assert!(read_history_key(&[0; 15]).is_err() && read_history_key(&[0; 17]).is_err());
+    assert!(read_change_key(&[0; 15]).is_err() && read_change_key(&[0; 17]).is_err());
 }
 
 #[test]

@@ -8,7 +8,7 @@
 //! - The transaction has more than `BRANCHES_MAX` branches to record.
 //! - On a member, another frame was applied between the planning and this frame. `apply` detects that by itself.
 //!
-//! The result is deterministic in each case, because it depends only on the log.
+//! The result is deterministic in each case, because it depends only on the WAL.
 
 use std::collections::HashSet;
 

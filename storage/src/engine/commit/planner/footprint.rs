@@ -31,7 +31,7 @@ pub(super) struct Footprint {
 impl Footprint {
     /// The footprint that the command itself names. A revocation also concerns the keys of its lease.
     ///
-    /// Alarms, users and roles have none: they apply to each write at its position in the log, however long it has
+    /// Alarms, users and roles have none: they apply to each write at its position in the WAL, however long it has
     /// waited.
     pub(super) fn of(command: &Command) -> Footprint {
         let mut footprint = Footprint::default();

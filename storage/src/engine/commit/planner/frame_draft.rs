@@ -30,7 +30,7 @@ const REPLAY_EFFORT_MAX: usize = 1000;
 #[derive(Debug, Default)]
 pub(crate) struct OwnFrame {
     pub(crate) commands: Vec<Queued>,
-    /// In the log they follow the commands, so that a renewal in the same frame wins.
+    /// In the WAL they follow the commands, so that a renewal in the same frame wins.
     pub(crate) expiries: Vec<Due>,
     /// When the oldest of the commands left the queue, on the monotonic clock.
     pub(super) dequeued: Duration,

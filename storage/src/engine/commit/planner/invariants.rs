@@ -1,6 +1,6 @@
 //! The rules that hold whenever the planner has chosen an action.
 
-use crate::engine::commit::planner::window::{COMMANDS_MAX, FRAMES_MAX};
+use crate::engine::commit::planner::in_flight::{COMMANDS_MAX, FRAMES_MAX};
 use crate::engine::commit::planner::{Action, Awaited, Memory, OwnFrame, Planner, StoreState, TopUp, Wait};
 use crate::engine::queue::{QueueEnd, Queued};
 
@@ -8,7 +8,7 @@ impl Planner {
     /// Panics if a rule is broken. `action` was chosen for `state`, and is not executed yet.
     pub(super) fn check_invariants(&self, action: &Action, state: &StoreState) {
         if state.peers.is_none() {
-            assert!(self.window.is_empty(), "a single node has no frame in flight between two actions");
+            assert!(self.in_flight.is_empty(), "a single node has no frame in flight between two actions");
         }
 
         match action {
@@ -16,7 +16,7 @@ impl Planner {
                 self.check_frame(frame, state);
                 self.check_overlap(frame, state);
             }
-            Action::Propose(_) => assert!(self.window.is_all_proposed(), "a proposal leaves no new frame behind"),
+            Action::Propose(_) => assert!(self.in_flight.is_all_proposed(), "a proposal leaves no new frame behind"),
             Action::Follow => {
                 assert!(
                     state.peers.is_some_and(|peers| peers.has_committed_frame),
@@ -29,7 +29,7 @@ impl Planner {
             Action::Wait(wait) => self.check_wait(*wait),
             Action::Stop(QueueEnd::Orderly) => {
                 self.check_round_is_over();
-                let is_drained = !state.has_queued && self.parking.is_empty() && self.window.is_empty();
+                let is_drained = !state.has_queued && self.parking.is_empty() && self.in_flight.is_empty();
                 assert!(is_drained, "every command has its reply before an orderly stop");
             }
             Action::Stop(QueueEnd::Abrupt) => assert!(state.end.is_some(), "the committer stops only on request"),
@@ -51,15 +51,15 @@ impl Planner {
     }
 
     fn check_overlap(&self, frame: &OwnFrame, state: &StoreState) {
-        if self.window.is_empty() {
+        if self.in_flight.is_empty() {
             return;
         }
 
         assert!(state.peers.is_some_and(|peers| peers.takes_several_frames), "the cluster allows frames to overlap");
-        assert!(self.window.is_all_proposed(), "a frame is proposed before the next is planned");
+        assert!(self.in_flight.is_all_proposed(), "a frame is proposed before the next is planned");
         assert!(frame.expiries.is_empty(), "expiries are planned on the effects of all earlier frames");
-        assert!(self.window.frames().count() < FRAMES_MAX, "the window has a slot for the frame");
-        assert!(self.window.commands().count() + frame.commands.len() <= COMMANDS_MAX, "only small frames overlap");
+        assert!(self.in_flight.frames().count() < FRAMES_MAX, "the window has a slot for the frame");
+        assert!(self.in_flight.commands().count() + frame.commands.len() <= COMMANDS_MAX, "only small frames overlap");
     }
 
     fn check_wait(&self, wait: Wait) {
@@ -68,12 +68,12 @@ impl Planner {
                 assert!(self.round.arrived.is_none(), "a top-up overwrites no commands");
             }
             Awaited::Commands => self.check_round_is_over(),
-            Awaited::Window => assert!(!self.window.is_empty(), "only a frame in flight can free a slot"),
+            Awaited::InFlight => assert!(!self.in_flight.is_empty(), "only a frame in flight can free a slot"),
             Awaited::Slowdown | Awaited::Flush { .. } | Awaited::DeletionSpace(_) => {}
         }
 
         if wait.timeout.is_none() {
-            let is_idle = wait.awaited == Awaited::Commands && self.window.is_empty() && !self.lacks_space;
+            let is_idle = wait.awaited == Awaited::Commands && self.in_flight.is_empty() && !self.lacks_space;
             assert!(is_idle, "only an idle committer sleeps without a timeout");
         }
     }

@@ -41,43 +41,43 @@
 //!
 //! # On a member
 //!
-//! The *window* (`window.rs`) contains the frames in flight: up to eight on a slow disk. A write must not take effect
-//! long after its caller has given up. So the planner drops such a command. If the command is in flight already, the
-//! planner proposes a *fence*, behind which `apply` skips every copy of its frame.
+//! The *window* (`in_flight.rs`) contains the frames in flight: up to eight on a slow disk. A write must not take
+//! effect long after its caller has given up. So the planner drops such a command. If the command is in flight already,
+//! the planner proposes a *fence*, behind which `apply` skips every copy of its frame.
 
 mod conditions;
 mod deletion_wait;
 mod footprint;
 mod frame_draft;
+mod in_flight;
 mod invariants;
 mod parking;
 mod staged_expiry;
 mod store;
 #[cfg(test)]
 mod tests;
-mod window;
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::engine::commit::planner::deletion_wait::DeletionWait;
 use crate::engine::commit::planner::frame_draft::FrameDraft;
+use crate::engine::commit::planner::in_flight::InFlight;
 use crate::engine::commit::planner::parking::Parking;
 use crate::engine::commit::planner::staged_expiry::StagedExpiries;
-use crate::engine::commit::planner::window::Window;
 use crate::engine::lease_clock::{Due, EXPIRIES_PER_FRAME};
 use crate::engine::queue::{QueueEnd, QueueLimits, Queued};
 use crate::engine::sequencer::LATE;
 use crate::model::error::Error;
-use crate::model::types::{LogId, Position};
+use crate::model::types::{Position, WalId};
 use crate::mvcc::apply::command::Command;
 use crate::wal::frame::FrameHeader;
 
 pub(crate) use frame_draft::OwnFrame;
+pub(crate) use in_flight::{Proposal, Writer};
 pub(crate) use store::{
     DeletionBudget, FrameOrigin, Memory, PeerState, SpaceRequest, Stage, Store, StoreState, WayToLeader,
 };
-pub(crate) use window::{Proposal, Writer};
 
 /// The delay before a retry: of expiries that could not be logged, of a requested flush, or of a frame that lacked
 /// space.
@@ -99,11 +99,11 @@ pub(crate) enum Action {
     Propose(Proposal),
     /// Apply the next committed frame of a shared log.
     Follow,
-    /// Freeze the active part.
+    /// Freeze the active memtable.
     Flush,
-    /// Let the log release its spare files.
+    /// Let the WAL release its spare files.
     Rest,
-    /// Trim the log as far as possible.
+    /// Trim the WAL as far as possible.
     Trim,
     Wait(Wait),
     Stop(QueueEnd),
@@ -122,7 +122,7 @@ pub(crate) enum Awaited {
     /// The next round. Only this wait takes commands from the queue.
     Commands,
     /// A free slot in the window.
-    Window,
+    InFlight,
     /// The delay of one frame while memory is nearly full.
     Slowdown,
     /// Memory is full.
@@ -139,7 +139,7 @@ struct Round {
     dequeued: Duration,
     /// The commands from the queue, until they are admitted.
     arrived: Option<Vec<Queued>>,
-    is_log_trimmed: bool,
+    is_wal_trimmed: bool,
     /// The next frame takes the expiries that are due.
     takes_expiries: bool,
     /// This expiry gets a frame for its next stage, after the others.
@@ -170,7 +170,7 @@ pub(crate) struct Planner {
     parking: Parking,
     /// The admitted commands that are in no frame yet, in order.
     ready: VecDeque<Queued>,
-    pub(crate) window: Window,
+    pub(crate) in_flight: InFlight,
     staged: StagedExpiries,
     own_deletions: Option<DeletionWait>,
     peer_deletions: Option<DeletionWait>,
@@ -185,13 +185,13 @@ pub(crate) struct Planner {
 }
 
 impl Planner {
-    pub(crate) fn new(log: LogId, writer: Writer, queue: QueueLimits, batch_bytes: usize, now: Duration) -> Planner {
+    pub(crate) fn new(wal: WalId, writer: Writer, queue: QueueLimits, batch_bytes: usize, now: Duration) -> Planner {
         Planner {
             batch_bytes,
             round: Round { dequeued: now, may_log_time: true, ..Round::default() },
             parking: Parking::new(queue),
             ready: VecDeque::new(),
-            window: Window::new(log, writer),
+            in_flight: InFlight::new(wal, writer),
             staged: StagedExpiries::default(),
             own_deletions: None,
             peer_deletions: None,
@@ -209,7 +209,7 @@ impl Planner {
         let mut action = self.choose(store, &state)?;
 
         if let Action::Wait(wait) = &mut action {
-            if !self.window.is_empty() {
+            if !self.in_flight.is_empty() {
                 wait.shorten(CALLER_CHECK_INTERVAL);
             }
             if self.lacks_space || self.flush_asked.is_some() {
@@ -273,7 +273,7 @@ impl Planner {
     /// Call this after `apply` has handled a frame of any writer. Returns the frame if it is one of this process and
     /// has taken effect: its callers then get their replies.
     pub(crate) fn on_applied(&mut self, header: &FrameHeader, has_effect: bool, now: Duration) -> Option<OwnFrame> {
-        let frame = self.window.on_applied(header, has_effect, now)?;
+        let frame = self.in_flight.on_applied(header, has_effect, now)?;
         self.expiry_failed = false;
         self.time_logged = now;
         Some(frame)
@@ -284,12 +284,12 @@ impl Planner {
         self.expiry_failed = true;
         self.round.takes_expiries = false;
         self.round.may_log_time = false;
-        self.window.take_refused()
+        self.in_flight.take_refused()
     }
 
     /// True if the commands of this round, and those behind them in the queue, may have waited too long.
     pub(crate) fn is_late(&self, now: Duration) -> bool {
-        now >= self.round.dequeued + LATE || self.window.is_late(now)
+        now >= self.round.dequeued + LATE || self.in_flight.is_late(now)
     }
 
     /// True while a committed frame waits, because memory and disk are full.
@@ -314,11 +314,11 @@ impl Planner {
         }
 
         self.recover_void_frames(store);
-        if state.end.is_some() && self.window.frames().any(|own| state.now >= own.times.decided + STOP_TIMEOUT) {
+        if state.end.is_some() && self.in_flight.frames().any(|own| state.now >= own.times.decided + STOP_TIMEOUT) {
             // The overdue frame may still be committed, so no other frame can take its number.
             return Ok(Some(Action::Stop(QueueEnd::Abrupt)));
         }
-        Ok(self.window.next_proposal(&store.applied().applied, peers.way, state.now).map(Action::Propose))
+        Ok(self.in_flight.next_proposal(&store.applied().applied, peers.way, state.now).map(Action::Propose))
     }
 
     /// Starts a flush if the active memtable is full or a flush was requested. A running flush must end first, and may
@@ -349,7 +349,7 @@ impl Planner {
     ) -> Result<Option<Action>, Error> {
         // While its own deletions wait for memory, the member applies no frames of others, which would fill that
         // memory.
-        if !peers.has_committed_frame || (self.own_deletions.is_some() && self.window.is_empty()) {
+        if !peers.has_committed_frame || (self.own_deletions.is_some() && self.in_flight.is_empty()) {
             return Ok(None);
         }
 
@@ -379,7 +379,7 @@ impl Planner {
         Ok(Some(Action::Follow))
     }
 
-    /// Slows a frame down near the limit of `recent`, and stops it at the limit.
+    /// Slows a frame down near the limit of the memtables, and stops it at the limit.
     fn await_memory(&mut self, state: &StoreState) -> Option<Action> {
         let (awaited, timeout) = match (state.memory, self.memory_wait) {
             (Memory::NearlyFull(delay), None) => (Awaited::Slowdown, delay),
@@ -394,7 +394,7 @@ impl Planner {
     /// Returns the clients' commands of void frames to `ready`, in their order. The store's own commands are dropped,
     /// because the store issues them again.
     fn recover_void_frames(&mut self, store: &impl Store) {
-        for mut frame in self.window.take_void(store.applied()).into_iter().rev() {
+        for mut frame in self.in_flight.take_void(store.applied()).into_iter().rev() {
             self.round.dequeued = frame.dequeued;
             store.lease_clock().put_back(&frame.expiries, &Error::OutcomeUnknown);
             frame.commands.retain(|queued| queued.called.is_some());
@@ -405,17 +405,17 @@ impl Planner {
     /// Stage 2: moves the round's commands to `ready`, and parks or refuses those that lack space.
     fn admit(&mut self, store: &impl Store, state: &StoreState) -> Result<Option<Action>, Error> {
         let Some(arrived) = self.round.arrived.take() else { return Ok(None) };
-        let unapplied = || self.window.commands().chain(&self.ready);
+        let unapplied = || self.in_flight.commands().chain(&self.ready);
         let ahead = unapplied().map(|queued| parking::needed_bytes(store, queued)).sum();
 
         if self.parking.lets_all_pass(store, &arrived, ahead) {
             self.ready.extend(arrived);
-        } else if self.round.is_log_trimmed {
+        } else if self.round.is_wal_trimmed {
             let admitted = self.parking.admit(store, state, arrived, unapplied(), ahead)?;
             self.ready.extend(admitted);
         } else {
             // Trim first: the WAL's unneeded segments count against the space for data.
-            self.round.is_log_trimmed = true;
+            self.round.is_wal_trimmed = true;
             self.round.arrived = Some(arrived);
             return Ok(Some(Action::Trim));
         }
@@ -465,14 +465,14 @@ impl Planner {
 
     /// Waits until the window has a slot for the next frame, and then tops the round up if it had to wait.
     fn await_slot(&mut self, state: &StoreState, has_expiries: bool) -> Option<Action> {
-        if let Some(wait) = self.await_window(state, has_expiries) {
+        if let Some(wait) = self.await_in_flight(state, has_expiries) {
             if self.round.top_up == TopUp::Possible {
                 self.round.top_up = TopUp::Pending;
             }
             return Some(wait);
         }
 
-        if self.round.top_up == TopUp::Pending && self.window.is_empty() && state.has_queued {
+        if self.round.top_up == TopUp::Pending && self.in_flight.is_empty() && state.has_queued {
             self.round.top_up = TopUp::Taking;
             return Some(Action::Wait(Wait { awaited: Awaited::Commands, timeout: Some(Duration::ZERO) }));
         }
@@ -482,17 +482,17 @@ impl Planner {
 
     /// The wait for a slot in the window, if the next frame needs one. A frame with expiries waits for an empty window,
     /// because expiries are planned from the effects of all earlier frames.
-    fn await_window(&self, state: &StoreState, has_expiries: bool) -> Option<Action> {
-        if self.window.is_empty() {
+    fn await_in_flight(&self, state: &StoreState, has_expiries: bool) -> Option<Action> {
+        if self.in_flight.is_empty() {
             return None;
         }
 
         let may_overlap = !has_expiries && state.peers.is_some_and(|peers| peers.takes_several_frames);
-        let timeout = if may_overlap { self.window.delay_for(&self.ready, state.now) } else { None };
+        let timeout = if may_overlap { self.in_flight.delay_for(&self.ready, state.now) } else { None };
         if timeout == Some(Duration::ZERO) {
             return None;
         }
-        Some(Action::Wait(Wait { awaited: Awaited::Window, timeout }))
+        Some(Action::Wait(Wait { awaited: Awaited::InFlight, timeout }))
     }
 
     /// Adds the command for the next stage of an expiry that is too large for one frame.
@@ -506,9 +506,9 @@ impl Planner {
     }
 
     /// Adds a command that only records the time, and returns true if it did. A single node needs one if it has leases
-    /// and has logged nothing lately, or if its log must be repaired.
+    /// and has logged nothing lately, or if its WAL must be repaired.
     fn add_time_tick(&mut self, state: &StoreState) -> Result<bool, Error> {
-        let is_due = state.is_log_suspect || self.next_time_tick(state).is_some_and(|at| state.now >= at);
+        let is_due = state.is_wal_suspect || self.next_time_tick(state).is_some_and(|at| state.now >= at);
         if !is_due || !std::mem::take(&mut self.round.may_log_time) {
             return Ok(false);
         }
@@ -622,11 +622,11 @@ impl Planner {
     /// Stage 4: waits for the next round, or stops.
     fn end_round(&self, state: &StoreState) -> Action {
         let is_drained = !state.has_queued && self.parking.is_empty();
-        if state.end.is_some() && is_drained && self.window.is_empty() {
+        if state.end.is_some() && is_drained && self.in_flight.is_empty() {
             return Action::Stop(QueueEnd::Orderly);
         }
         // Commands stay in the queue until the window has a slot, so that the next frame takes them all.
-        if let Some(wait) = self.await_window(state, false) {
+        if let Some(wait) = self.await_in_flight(state, false) {
             return wait;
         }
 

@@ -1,7 +1,7 @@
 //! Expires a lease whose keys do not fit into memory at once, by deleting them in stages first.
 //!
 //! A stage is an ordinary transaction, so every release applies it alike. The lease stays due meanwhile, and expires
-//! after the last stage. Before the first stage the log marks the lease as expiring, so that neither a renewal nor a
+//! after the last stage. Before the first stage the WAL marks the lease as expiring, so that neither a renewal nor a
 //! restart nor an election gives it time again.
 
 use std::collections::BTreeMap;

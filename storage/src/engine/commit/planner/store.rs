@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::queue::{QueueEnd, Queued};
 use crate::engine::space::{Admission, Shortage};
-use crate::memtable::Part;
+use crate::memtable::Memtable;
 use crate::model::error::Error;
 use crate::model::request::Txn;
 use crate::model::types::{LeaseId, Position};
@@ -19,7 +19,8 @@ use crate::mvcc::apply::deletion_cost::DeletionCost;
 use crate::mvcc::apply::txn::Effort;
 use crate::wal::Standing;
 
-/// The store as the planner sees it. No method waits for another thread, and none writes to the log or to base.
+/// The store as the planner sees it. No method waits for another thread, and none writes to the WAL or to the database
+/// file.
 pub(crate) trait Store {
     fn status(&self) -> StoreState;
     fn applied(&self) -> &State;
@@ -61,14 +62,14 @@ pub(crate) struct StoreState {
     pub(crate) peers: Option<PeerState>,
     /// When the next lease runs out; `None` also if another member expires the leases.
     pub(crate) next_expiry: Option<Duration>,
-    /// A file of a single node's log may be gone. The log repairs itself with the next frame.
-    pub(crate) is_log_suspect: bool,
-    /// The position of base.
+    /// A file of a single node's log may be gone. The WAL repairs itself with the next frame.
+    pub(crate) is_wal_suspect: bool,
+    /// The position of the database file.
     pub(crate) flushed: Position,
-    /// The part that is being flushed.
-    pub(crate) frozen: Option<Weak<Part>>,
+    /// The memtable that is being flushed.
+    pub(crate) frozen: Option<Weak<Memtable>>,
     pub(crate) memory: Memory,
-    /// The last commit of base failed for lack of space.
+    /// The last commit of the database file failed for lack of space.
     pub(crate) is_disk_full: bool,
     /// The measurements of the volume, by their numbers.
     pub(crate) measurements_asked: u64,

@@ -57,7 +57,7 @@ impl Defragmenter {
             }
             proposal => {
                 self.running = Some(keyspace.defragment());
-                Some(UpkeepEvent::Defragmenting(proposal, keyspace.status().base_bytes))
+                Some(UpkeepEvent::Defragmenting(proposal, keyspace.status().db_bytes))
             }
         }
     }
@@ -66,15 +66,15 @@ impl Defragmenter {
         let status = keyspace.status();
         // One segment stays, in whole pages.
         let segment_bytes = self.settings.segment_bytes.next_multiple_of(4096);
-        let log = status.size_bytes.saturating_sub(status.base_bytes).saturating_sub(segment_bytes);
+        let wal = status.size_bytes.saturating_sub(status.db_bytes).saturating_sub(segment_bytes);
         // A small deletion may free most of the file, but only after a flush. So it counts as log to release.
-        let flushed = keyspace.inner.shared.view().sources.base.applied().revision;
+        let flushed = keyspace.inner.shared.view().sources.db.applied().revision;
 
         Ok(Sizes {
-            file: status.base_bytes,
-            rewritten: status.base_bytes_if_rewritten,
+            file: status.db_bytes,
+            rewritten: status.db_bytes_if_rewritten,
             free: keyspace.free_bytes()?,
-            log: log.max(u64::from(flushed < status.compacted)),
+            log: wal.max(u64::from(flushed < status.compacted)),
             revision: status.revision.0,
         })
     }

@@ -125,14 +125,14 @@ impl Keyspace {
     /// Also returns those bytes.
     fn revision_freeing(&self, wanted: u64, from: Revision) -> Result<(Revision, u64), Error> {
         let shared = &self.inner.shared;
-        let upto = shared.view().sources.base.applied().revision;
+        let upto = shared.view().sources.db.applied().revision;
         let mut reached = from;
         let mut freed = 0;
 
         while freed < wanted && reached < upto && !shared.queue.is_ending() {
-            let base = shared.view().sources.base;
+            let db = shared.view().sources.db;
             let (next, bytes) =
-                base.revision_that_frees(wanted - freed, &KeyRange::all(), OldVersions::Deleted, reached, upto)?;
+                db.revision_that_frees(wanted - freed, &KeyRange::all(), OldVersions::Deleted, reached, upto)?;
             assert!(next > reached, "a step from revision {reached} ends at {next}");
             reached = next;
             freed += bytes;

@@ -171,7 +171,7 @@ fn a_compaction_that_was_begun_counts_as_done() {
     let machine = Machine::new(&snapshot(&with(history(), meta)));
     assert!(machine.import("").unwrap().contains("revision=6 compacted=5 "));
     let keyspace = machine.open();
-    assert_eq!(keys_at(&keyspace, 4), Err(Error::Compacted { asked: 4, floor: 5 }));
+    assert_eq!(keys_at(&keyspace, 4), Err(Error::Compacted { asked: 4, compacted: 5 }));
     assert_eq!(keys_at(&keyspace, 5).unwrap(), "a@3/2/2 c@4/4/1 ");
     // Compaction may have removed the last change there was: revisions do not go back.
     let meta = bucket("meta", [value("finishedCompactRev", revision_key(9, 0))]);

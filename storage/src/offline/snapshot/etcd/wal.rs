@@ -20,7 +20,7 @@ const REQUEST: i64 = 0;
 /// The first byte of a put, a delete and a transaction.
 const KEY_WRITES: [u8; 3] = [4 << 3 | 2, 5 << 3 | 2, 6 << 3 | 2];
 
-/// How far a database file has applied the log.
+/// How far a database file has applied the WAL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::offline::snapshot) struct AppliedEntries {
     /// The file's `consistent_index`.
@@ -29,7 +29,7 @@ pub(in crate::offline::snapshot) struct AppliedEntries {
     pub(super) counts_all: bool,
 }
 
-/// The index of the first request in the log that the file lacks. Errors: `Io`, also without a log; `Corrupt`.
+/// The index of the first request in the WAL that the file lacks. Errors: `Io`, also without a WAL; `Corrupt`.
 pub(in crate::offline::snapshot) fn first_missing(
     fs: &dyn FileSystem,
     dir: &Path,

@@ -29,7 +29,7 @@ pub enum RecordFault {
 }
 
 /// Visits the records of the files that have entries after an index. A torn last record was never confirmed, and is
-/// left out. Errors: `Io`, also without a log; `Corrupt`, also for a fault of `visit`.
+/// left out. Errors: `Io`, also without a WAL; `Corrupt`, also for a fault of `visit`.
 pub fn visit_wal(
     fs: &dyn FileSystem,
     dir: &Path,

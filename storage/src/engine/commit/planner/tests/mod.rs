@@ -13,14 +13,14 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::db::{Base, BaseReader, SmallTables};
+use crate::db::{Db, DbReader, SmallTables};
 use crate::engine::commit::value_spans::ValueLimits;
 use crate::engine::commit::{decode, deletions, kept_values};
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::queue::Call;
 use crate::engine::space::{Admission, Shortage};
 use crate::fs::{FileSystem, SimFs};
-use crate::memtable::Part;
+use crate::memtable::Memtable;
 use crate::model::permit::ToTheEnd;
 use crate::model::request::{Op, Put, PutValue, Txn};
 use crate::model::types::{LeaseId, MemberId, RevisionPair, WriterId};
@@ -35,14 +35,14 @@ use crate::wal::StoredFrame;
 use crate::wal::frame::FrameBuffer;
 use crate::{Key, PutLease, Revision};
 
-const LOG: LogId = LogId(1);
+const WAL: WalId = WalId(1);
 const BATCH_BYTES: usize = 1000;
 
-static EMPTY_BASE: LazyLock<(Base, Arc<BaseReader>)> = LazyLock::new(|| {
+static EMPTY_DB: LazyLock<(Db, Arc<DbReader>)> = LazyLock::new(|| {
     let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
-    let base = Base::create(&fs, Path::new("/base.redb"), 1 << 20).unwrap();
-    let snapshot = base.reader().unwrap();
-    (base, snapshot)
+    let db = Db::create(&fs, Path::new("/base.redb"), 1 << 20).unwrap();
+    let snapshot = db.reader().unwrap();
+    (db, snapshot)
 });
 
 struct TestStore {
@@ -144,7 +144,7 @@ struct Bench {
     outcomes: Vec<(String, crate::mvcc::apply::Outcome)>,
     awaited: Awaited,
     timeout: Option<Duration>,
-    frozen: Option<Arc<Part>>,
+    frozen: Option<Arc<Memtable>>,
 }
 
 impl Bench {
@@ -152,7 +152,7 @@ impl Bench {
         let store = TestStore {
             status: StoreState { measurements_done: u64::MAX, ..StoreState::default() },
             state: State::new(SmallTables::default()),
-            sources: Sources::of_base(Arc::clone(&EMPTY_BASE.1)),
+            sources: Sources::of_db(Arc::clone(&EMPTY_DB.1)),
             lease_clock: LeaseClock::new(Arc::default()),
             space: u64::MAX / 2,
             without_space: Admission::Waits,
@@ -270,14 +270,14 @@ impl Bench {
         let commands = || frame.commands.iter().map(|queued| &queued.command).chain(&expiries);
         self.store.record(|| format!("[{}]", commands().map(name).collect::<Vec<_>>().join(" ")));
 
-        let mut buffer = FrameBuffer::new(&self.planner.window.next_header(&self.store.state.applied, 0));
+        let mut buffer = FrameBuffer::new(&self.planner.in_flight.next_header(&self.store.state.applied, 0));
         ValueLimits::new(4 << 20).fill(&mut buffer, commands());
         frame.times.decided = self.store.status.now;
         if self.store.status.peers.is_some() {
-            return self.planner.window.add_proposal(frame, buffer);
+            return self.planner.in_flight.add_proposal(frame, buffer);
         }
 
-        self.planner.window.add(frame);
+        self.planner.in_flight.add(frame);
         self.apply(stamped(buffer));
     }
 
@@ -309,11 +309,11 @@ impl Bench {
 /// The planner of a member's `start`th process.
 fn planner(member: MemberId, start: u64, now: Duration) -> Planner {
     let writer = Writer { member, generation: start << 20, id: WriterId(start), number: 0 };
-    Planner::new(LOG, writer, QueueLimits { commands: 1000, bytes: 8 << 20 }, BATCH_BYTES, now)
+    Planner::new(WAL, writer, QueueLimits { commands: 1000, bytes: 8 << 20 }, BATCH_BYTES, now)
 }
 
 fn stamped(mut buffer: FrameBuffer) -> Bytes {
-    buffer.stamp(LOG, Position(0));
+    buffer.stamp(WAL, Position(0));
     buffer.into_bytes()
 }
 

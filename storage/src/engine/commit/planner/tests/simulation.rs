@@ -1,12 +1,12 @@
-//! Frames in flight on a log that loses, repeats and reorders them, across elections, fences, full volumes and restarts.
-//! Leases, their expiries, range deletions and flushes run beside the puts.
+//! Frames in flight on a WAL that loses, repeats and reorders them, across elections, fences, full volumes and
+//! restarts. Leases, their expiries, range deletions and flushes run beside the puts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use oneshot::error::TryRecvError;
 
 use super::*;
-use crate::engine::commit::planner::window::FRAMES_MAX;
+use crate::engine::commit::planner::in_flight::FRAMES_MAX;
 use crate::fs::sim::Prng;
 use crate::model::request::{Compare, CompareResult, CompareTarget, DeleteRange, KeyRange};
 use crate::wal::frame::Frame;
@@ -37,7 +37,7 @@ struct World {
     starts: Vec<u64>,
     /// The proposals on their way to the leader.
     flying: Vec<Bytes>,
-    log: Vec<Bytes>,
+    wal: Vec<Bytes>,
     /// The frames of the log that each member has been given.
     delivered: Vec<usize>,
     term: u64,
@@ -59,9 +59,9 @@ impl World {
         let members: Vec<_> = (1..=members as u64).map(Bench::member).collect();
         members.iter().for_each(|member| drop(member.store.trace.take()));
         let (starts, delivered) = (vec![1; members.len()], vec![0; members.len()]);
-        let (flying, log, term, writes, open_from, swaps, others, filter, seen) = Default::default();
+        let (flying, wal, term, writes, open_from, swaps, others, filter, seen) = Default::default();
         let mut world =
-            World { members, starts, flying, log, delivered, term, writes, open_from, swaps, others, filter, seen };
+            World { members, starts, flying, wal, delivered, term, writes, open_from, swaps, others, filter, seen };
 
         world.elect();
         world.write(0);
@@ -136,16 +136,16 @@ impl World {
     fn append(&mut self, bytes: Bytes) {
         let member = Frame::decode(&bytes).unwrap().header.member;
         if self.filter.as_mut().and_then(|last| last.insert(member, bytes.clone())).as_ref() != Some(&bytes) {
-            self.log.push(bytes);
+            self.wal.push(bytes);
         }
     }
 
     /// A frame arrives that the member wrote before its directory went back to a copy.
     fn meet_rival(&mut self, member: usize, generations_ahead: u64) {
         let bench = &self.members[member];
-        let own = bench.planner.window.next_header(&bench.store.state.applied, 0);
+        let own = bench.planner.in_flight.next_header(&bench.store.state.applied, 0);
         let generation = own.generation + generations_ahead;
-        self.log.push(stamped(FrameBuffer::new(&FrameHeader { generation, writer: WriterId(0), number: 1, ..own })));
+        self.wal.push(stamped(FrameBuffer::new(&FrameHeader { generation, writer: WriterId(0), number: 1, ..own })));
     }
 
     fn give_up(&mut self, write: usize) {
@@ -157,7 +157,7 @@ impl World {
     /// Lets a member work, and sends its proposals off.
     fn run(&mut self, member: usize) {
         self.members[member].run();
-        if self.members[member].planner.window.frames().count() > 2 {
+        if self.members[member].planner.in_flight.frames().count() > 2 {
             self.count("three frames in flight");
         }
 
@@ -203,17 +203,17 @@ impl World {
 
     fn deliver(&mut self, member: usize, frames: usize) {
         let from = self.delivered[member];
-        self.delivered[member] = self.log.len().min(from.saturating_add(frames));
-        self.members[member].committed.extend(self.log[from..self.delivered[member]].iter().cloned());
+        self.delivered[member] = self.wal.len().min(from.saturating_add(frames));
+        self.members[member].committed.extend(self.wal[from..self.delivered[member]].iter().cloned());
     }
 
     /// The new leader lacks some of the entries that no member has been given.
     fn elect_without(&mut self, entries: usize) {
         let committed = *self.delivered.iter().max().unwrap();
-        self.log.truncate(self.log.len().saturating_sub(entries).max(committed));
+        self.wal.truncate(self.wal.len().saturating_sub(entries).max(committed));
         self.filter.iter_mut().for_each(BTreeMap::clear);
         self.term += 1;
-        self.log.push(term_frame(self.term));
+        self.wal.push(term_frame(self.term));
 
         let term = self.term;
         self.members.iter_mut().for_each(|member| member.peers().way.standing.term = term);
@@ -236,12 +236,12 @@ impl World {
         (bench.planner, bench.awaited) = (next, Awaited::Commands);
         bench.queue.clear();
 
-        // The new process has applied nothing, and follows the log from its start.
+        // The new process has applied nothing, and follows the WAL from its start.
         let fresh = Bench::single().store;
         (bench.store.state, bench.store.sources, bench.store.lease_clock) =
             (fresh.state, fresh.sources, fresh.lease_clock);
         (bench.written, bench.outcomes) = Default::default();
-        bench.committed = self.log[..self.delivered[member]].iter().cloned().collect();
+        bench.committed = self.wal[..self.delivered[member]].iter().cloned().collect();
         self.collect_replies();
     }
 
@@ -286,7 +286,7 @@ impl World {
         }
     }
 
-    /// Ends all trouble, and checks the log against all that callers were told.
+    /// Ends all trouble, and checks the WAL against all that callers were told.
     fn heal_and_check(&mut self) {
         (0..self.members.len()).for_each(|member| self.set_volume_full(member, false));
         // An expiry in stages takes many rounds.
@@ -310,7 +310,7 @@ impl World {
         }
 
         let written = &self.members[0].written;
-        assert!(self.members.iter().all(|member| member.written == *written && member.planner.window.is_empty()));
+        assert!(self.members.iter().all(|member| member.written == *written && member.planner.in_flight.is_empty()));
         let mut revisions = vec![None; self.writes.len()];
         let mut last_of_member = vec![None; self.members.len()];
         for (key, revision) in written {
@@ -367,7 +367,7 @@ fn run_window(frames: usize, nth: usize, fate: Fate, trouble: Trouble) {
     match trouble {
         Trouble::None => {}
         Trouble::Election => {
-            world.log.append(&mut world.flying);
+            world.wal.append(&mut world.flying);
             world.elect_without(frames / 2);
         }
         Trouble::Fence(after) => {

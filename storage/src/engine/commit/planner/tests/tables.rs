@@ -1,7 +1,7 @@
 //! Each rule of the planner as rows of commands and actions. `[a b]` is a frame.
 
 use super::*;
-use crate::engine::commit::planner::window::{COMMANDS_MAX, FRAMES_MAX};
+use crate::engine::commit::planner::in_flight::{COMMANDS_MAX, FRAMES_MAX};
 use crate::model::request::{Compare, CompareResult, CompareTarget, DeleteRange, KeyRange};
 
 /// The memory of a deleted key of two bytes, and of one with a lease.
@@ -171,7 +171,7 @@ fn a_single_node_logs_the_time_while_it_has_leases_or_a_suspect_log() {
     bench.pass_ms(1250);
     assert_eq!(bench.run_with([put("a")]), "[a]");
 
-    bench.store.status.is_log_suspect = true;
+    bench.store.status.is_wal_suspect = true;
     assert_eq!([bench.run(), bench.run()], ["[time]", "[time]"]);
 }
 

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use crate::fs::{Aligned, FileSystem};
 use crate::model::env::Clock;
 use crate::model::error::Error;
-use crate::model::meters::LogMeters;
-use crate::model::types::{Digest, LogId, Position, Revision};
+use crate::model::meters::WalMeters;
+use crate::model::types::{Digest, Position, Revision, WalId};
 use crate::wal::frame::{FrameBuffer, LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
 use crate::wal::local::frame_reader::FrameReader;
 use crate::wal::local::growth::SegmentGrowth;
@@ -24,12 +24,12 @@ use crate::wal::local::skip_corruption::{Begin, Behind, Held};
 use crate::wal::local::spares::Spare;
 use crate::wal::local::value_files::ValueFiles;
 use crate::wal::local::{recover, segment, skip_corruption, spares};
-use crate::wal::{AppendError, FramePlace, Log, StoredFrame};
+use crate::wal::{AppendError, FramePlace, StoredFrame, Wal};
 
-/// The log keeps files for reuse while its total size is at most this many normal segments. That suits
-/// `KEPT_FOR_RECENT_BYTES` of changes in memory.
+/// The WAL keeps files for reuse while its total size is at most this many normal segments. That suits
+/// `KEPT_FOR_MEMTABLE_BYTES` of changes in memory.
 const KEPT: u64 = 24;
-const KEPT_FOR_RECENT_BYTES: usize = 64 << 20;
+const KEPT_FOR_MEMTABLE_BYTES: usize = 64 << 20;
 
 /// How often the making of a segment is tried again after a repair.
 const REPAIRS_MAX: usize = 3;
@@ -39,10 +39,10 @@ const REPAIRS_MAX: usize = 3;
 /// An error in an operation that has started is fatal: the state of the disk is unknown, and a second fsync would prove
 /// nothing. Every later call returns that error. The next start recovers from the files.
 #[derive(Debug)]
-pub struct LocalLog {
+pub struct LocalWal {
     pub(super) fs: Arc<dyn FileSystem>,
     pub(super) dir: PathBuf,
-    pub(super) id: LogId,
+    pub(super) id: WalId,
     pub(super) segment_bytes: u64,
     /// `None` if the size of segments is fixed.
     pub(super) growth: Option<SegmentGrowth>,
@@ -54,7 +54,7 @@ pub struct LocalLog {
     pub(super) spares: Vec<Spare>,
     /// True if files are reused on this file system.
     keeps_spares: bool,
-    /// Files are kept for reuse while the log's total size is at most this many normal segments.
+    /// Files are kept for reuse while the WAL's total size is at most this many normal segments.
     pub(super) kept_segments: u64,
     /// A segment that begins before this position is not reused.
     pub(super) erased_below: Position,
@@ -72,60 +72,60 @@ pub struct LocalLog {
     pub(super) sectors: Aligned,
     recovery: Recovery,
     bytes_read: u64,
-    pub(super) timed: Option<(Arc<dyn Clock>, Arc<LogMeters>)>,
-    /// The segments that base points into.
+    pub(super) timed: Option<(Arc<dyn Clock>, Arc<WalMeters>)>,
+    /// The segments that database file points into.
     pub(super) values: Option<Arc<ValueFiles>>,
     pub(super) files: Arc<OpenFiles>,
     pub(super) last_appended: Option<FramePlace>,
 }
 
-impl LocalLog {
-    /// Opens a log: verifies every frame, then cuts a torn tail. `segment_bytes` is the length of segments to come.
+impl LocalWal {
+    /// Opens a WAL: verifies every frame, then cuts a torn tail. `segment_bytes` is the length of segments to come.
     ///
-    /// Errors: `Corrupt` and `LogMismatch` (another log's files, or a newer version's), with nothing changed; `Io`.
-    pub fn open(fs: Arc<dyn FileSystem>, dir: &Path, id: LogId, segment_bytes: u64) -> Result<LocalLog, Error> {
+    /// Errors: `Corrupt` and `WalMismatch` (another WAL's files, or a newer version's), with nothing changed; `Io`.
+    pub fn open(fs: Arc<dyn FileSystem>, dir: &Path, id: WalId, segment_bytes: u64) -> Result<LocalWal, Error> {
         let plan = recover::inspect(&*fs, dir, id)?;
         let spares = plan.carry_out(&*fs, dir, id, spare_bytes(&*fs, dir, segment_bytes))?;
         let parts = (plan.segments, plan.offset, plan.end, plan.recovery);
-        Ok(LocalLog::assemble(fs, dir, id, segment_bytes, parts, spares))
+        Ok(LocalWal::assemble(fs, dir, id, segment_bytes, parts, spares))
     }
 
-    /// Opens a log that `open` found corrupt, provided that all frames after `held` are intact. Earlier frames are
+    /// Opens a WAL that `open` found corrupt, provided that all frames after `held` are intact. Earlier frames are
     /// abandoned, and `recovery` reports the corruption. Errors: `Corrupt` if a needed frame is corrupt, with nothing
     /// changed; `Io`.
     pub fn open_behind(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
-        id: LogId,
+        id: WalId,
         segment_bytes: u64,
         (held, corruption): (Held, Error),
-    ) -> Result<LocalLog, Error> {
+    ) -> Result<LocalWal, Error> {
         let Behind { plan, begin, stop } = skip_corruption::inspect(&*fs, dir, id, held, corruption)?;
         stop.map_or(Ok(()), Err)?;
         let spares = plan.carry_out(&*fs, dir, id, spare_bytes(&*fs, dir, segment_bytes))?;
         let parts = (plan.segments, plan.offset, plan.end, plan.recovery);
-        Ok(LocalLog { begin: Some(begin), ..LocalLog::assemble(fs, dir, id, segment_bytes, parts, spares) })
+        Ok(LocalWal { begin: Some(begin), ..LocalWal::assemble(fs, dir, id, segment_bytes, parts, spares) })
     }
 
-    /// Opens a log for inspection. Verifies every frame and changes nothing; `recovery` only reports a torn tail.
+    /// Opens a WAL for inspection. Verifies every frame and changes nothing; `recovery` only reports a torn tail.
     /// Errors: as `open`.
-    pub(crate) fn open_read_only(fs: Arc<dyn FileSystem>, dir: &Path, id: LogId) -> Result<LocalLog, Error> {
+    pub(crate) fn open_read_only(fs: Arc<dyn FileSystem>, dir: &Path, id: WalId) -> Result<LocalWal, Error> {
         let plan = recover::inspect(&*fs, dir, id)?;
         let parts = (plan.segments, plan.offset, plan.end, plan.recovery);
-        Ok(LocalLog::assemble(fs, dir, id, FRAMES_AT, parts, Vec::new()))
+        Ok(LocalWal::assemble(fs, dir, id, FRAMES_AT, parts, Vec::new()))
     }
 
-    /// Like `open_read_only`, for the frames after `held` up to the next corruption, which is also returned. Errors: `Corrupt` if
-    /// the log starts too late to continue `held`; `Io`.
+    /// Like `open_read_only`, for the frames after `held` up to the next corruption, which is also returned. Errors:
+    /// `Corrupt` if the WAL starts too late to continue `held`; `Io`.
     pub(crate) fn open_read_only_behind(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
-        id: LogId,
+        id: WalId,
         (held, corruption): (Held, Error),
-    ) -> Result<(LocalLog, Option<Error>), Error> {
+    ) -> Result<(LocalWal, Option<Error>), Error> {
         let Behind { plan, begin, stop } = skip_corruption::inspect(&*fs, dir, id, held, corruption)?;
         let parts = (plan.segments, plan.offset, plan.end, plan.recovery);
-        Ok((LocalLog { begin: Some(begin), ..LocalLog::assemble(fs, dir, id, FRAMES_AT, parts, Vec::new()) }, stop))
+        Ok((LocalWal { begin: Some(begin), ..LocalWal::assemble(fs, dir, id, FRAMES_AT, parts, Vec::new()) }, stop))
     }
 
     /// Hides all frames from this position on.
@@ -136,14 +136,14 @@ impl LocalLog {
     fn assemble(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
-        id: LogId,
+        id: WalId,
         segment_bytes: u64,
         (mut segments, offset, end, recovery): (Vec<Segment>, u64, Position, Recovery),
         spares: Vec<Spare>,
-    ) -> LocalLog {
+    ) -> LocalWal {
         // The blocks after the last frame may never have been written.
         segments.iter_mut().rev().take(1).for_each(|active| active.written = offset);
-        LocalLog {
+        LocalWal {
             keeps_spares: fs.writes_in_place(dir),
             kept_segments: KEPT,
             sector_bytes: fs.sector_bytes(dir),
@@ -172,22 +172,22 @@ impl LocalLog {
     }
 
     /// Measures every append from now on.
-    pub(crate) fn timed(self, clock: Arc<dyn Clock>, meters: Arc<LogMeters>) -> LocalLog {
-        LocalLog { timed: Some((clock, meters)), ..self }
+    pub(crate) fn timed(self, clock: Arc<dyn Clock>, meters: Arc<WalMeters>) -> LocalWal {
+        LocalWal { timed: Some((clock, meters)), ..self }
     }
 
-    /// Keeps enough files for reuse, if the frames that are still needed may take `needed_bytes`. With fewer, most segments
-    /// would be new files, which cost more writes.
-    pub(crate) fn reusing_for(self, needed_bytes: usize) -> LocalLog {
-        let kept_segments = KEPT.saturating_mul(needed_bytes as u64) / KEPT_FOR_RECENT_BYTES as u64;
-        LocalLog { kept_segments: kept_segments.max(KEPT), ..self }
+    /// Keeps enough files for reuse, if the frames that are still needed may take `needed_bytes`. With fewer, most
+    /// segments would be new files, which cost more writes.
+    pub(crate) fn reusing_for(self, needed_bytes: usize) -> LocalWal {
+        let kept_segments = KEPT.saturating_mul(needed_bytes as u64) / KEPT_FOR_MEMTABLE_BYTES as u64;
+        LocalWal { kept_segments: kept_segments.max(KEPT), ..self }
     }
 
     /// Keeps pinned segments from now on, and tells where each frame lies.
-    pub(crate) fn keeping(self, values: &Arc<ValueFiles>) -> LocalLog {
-        let log = LocalLog { values: Some(Arc::clone(values)), files: Arc::clone(values.open_files()), ..self };
-        log.publish();
-        log
+    pub(crate) fn keeping(self, values: &Arc<ValueFiles>) -> LocalWal {
+        let wal = LocalWal { values: Some(Arc::clone(values)), files: Arc::clone(values.open_files()), ..self };
+        wal.publish();
+        wal
     }
 
     /// The first position of the newest segment.
@@ -229,8 +229,8 @@ impl LocalLog {
     }
 }
 
-impl Log for LocalLog {
-    fn id(&self) -> LogId {
+impl Wal for LocalWal {
+    fn id(&self) -> WalId {
         self.id
     }
 
@@ -298,7 +298,7 @@ impl Log for LocalLog {
             None => self.fs.remove(&oldest.path).map(|()| None),
         });
         failpoint!(TrimSync, |error| self.fail(error));
-        // Sync the directory each time: if a crash kept an older segment but not a newer one, the log would have a gap.
+        // Sync the directory each time: if a crash kept an older segment but not a newer one, the WAL would have a gap.
         match unless_missing(gone.and_then(|spare| self.fs.sync_dir(&self.dir).map(|()| spare))) {
             Ok(spare) => self.spares.extend(spare),
             Err(error) if is_refusal(&error) && oldest.is_in_place() => return Ok(false),
@@ -341,7 +341,7 @@ impl Log for LocalLog {
         self.usable()?;
         if self.erased_below < below {
             self.check_directory()?;
-            // A reused file has old frames behind its new ones, so the log goes on in a file that was never used.
+            // A reused file has old frames behind its new ones, so the WAL goes on in a file that was never used.
             while let Some(spare) = self.spares.pop() {
                 if !spare.remove_or_keep(&*self.fs, &mut self.spares).or_else(|error| self.fail(error))? {
                     return Err(Error::NoSpace);
@@ -388,22 +388,22 @@ pub(super) fn rounded(bytes: u64) -> u64 {
     bytes.max(2 * FRAMES_AT).next_multiple_of(FRAMES_AT)
 }
 
-impl LocalLog {
-    /// Makes a log that begins at position 1. Errors: `NoSpace`; `Io`, also if there is a log with frames already.
-    pub fn create(fs: Arc<dyn FileSystem>, dir: &Path, id: LogId, segment_bytes: u64) -> Result<LocalLog, Error> {
-        LocalLog::create_at(fs, dir, id, segment_bytes, Position(1), Digest::default())
+impl LocalWal {
+    /// Makes a WAL that begins at position 1. Errors: `NoSpace`; `Io`, also if there is a WAL with frames already.
+    pub fn create(fs: Arc<dyn FileSystem>, dir: &Path, id: WalId, segment_bytes: u64) -> Result<LocalWal, Error> {
+        LocalWal::create_at(fs, dir, id, segment_bytes, Position(1), Digest::default())
     }
 
-    /// Creates a log that starts at `first` and continues the chain from `digest`, as after a restore. Errors: as
+    /// Creates a WAL that starts at `first` and continues the chain from `digest`, as after a restore. Errors: as
     /// `create`.
     pub fn create_at(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
-        id: LogId,
+        id: WalId,
         segment_bytes: u64,
         first: Position,
         digest: Digest,
-    ) -> Result<LocalLog, Error> {
+    ) -> Result<LocalWal, Error> {
         fs.create_dir(dir).map_err(|error| error_at("creating", dir, &error))?;
         let header = Header::of_new_file(id, first, digest, rounded(segment_bytes), fs.sector_bytes(dir));
         remove_leftover(&*fs, dir, header)?;
@@ -416,7 +416,7 @@ impl LocalLog {
         })?;
         let recovery = Recovery { digest, ..Recovery::default() };
         let parts = (vec![segment], FRAMES_AT, first, recovery);
-        Ok(LocalLog::assemble(fs, dir, id, segment_bytes, parts, Vec::new()))
+        Ok(LocalWal::assemble(fs, dir, id, segment_bytes, parts, Vec::new()))
     }
 
     /// Ensures that frames of `len` bytes in all need no new file. `digest` is as for `append`.
@@ -502,14 +502,14 @@ impl LocalLog {
         let fits = self.spares.iter().enumerate().filter(|(_, spare)| spare.len >= len);
         let spare = fits.min_by_key(|(_, spare)| spare.len).map(|(number, _)| number);
         let spare = spare.map(|number| self.spares.swap_remove(number));
-        let log = self.id;
+        let wal = self.id;
         let first = self.end;
         let fs = &*self.fs;
-        let header = Header::of_new_file(log, first, digest, len, self.sector_bytes);
+        let header = Header::of_new_file(wal, first, digest, len, self.sector_bytes);
         // An active segment without frames has the new segment's name, so it is replaced.
         let in_place = self.segments.last().is_some_and(|active| active.header.first == first);
         let reused =
-            spare.clone().map_or(Ok(None), |spare| spares::take(fs, &self.dir, spare, (log, first, digest), naming));
+            spare.clone().map_or(Ok(None), |spare| spares::take(fs, &self.dir, spare, (wal, first, digest), naming));
         if matches!(reused, Err(NoSegment::Refused(_))) {
             self.spares.extend(spare);
         }
@@ -542,12 +542,12 @@ fn remove_leftover(fs: &dyn FileSystem, dir: &Path, header: Header) -> Result<()
     gone.map_err(|error| error_at("removing", &path, &error))
 }
 
-impl LocalLog {
-    /// The frames from `from` on, as `Log::read` gives them.
+impl LocalWal {
+    /// The frames from `from` on, as `Wal::read` gives them.
     fn read_frames(&mut self, from: Position, max_bytes: usize) -> Result<Vec<StoredFrame>, Error> {
         if from < self.first() {
             let reason = format!("it was trimmed, the log begins at {}", self.first());
-            return Err(Error::LogMismatch { position: from, reason });
+            return Err(Error::WalMismatch { position: from, reason });
         }
         let mut frames = Vec::new();
         let mut budget = max_bytes;
@@ -558,7 +558,7 @@ impl LocalLog {
         Ok(frames)
     }
 
-    /// A reader of the segment that contains `position`; `None` if the log lacks that frame. Reads nothing. Errors:
+    /// A reader of the segment that contains `position`; `None` if the WAL lacks that frame. Reads nothing. Errors:
     /// `Io`.
     pub fn reader_at(&self, position: Position) -> Result<Option<FrameReader>, Error> {
         let later = self.segments.partition_point(|segment| segment.header.first <= position);
@@ -610,7 +610,7 @@ impl LocalLog {
         let mut position = from;
         while position < after && (frames.is_empty() || *budget > 0) {
             let found = buffer.frame(offset)?.map_err(|reason| self.corruption(number, offset, reason))?;
-            if found.head.position != position || found.head.log != self.id {
+            if found.head.position != position || found.head.wal != self.id {
                 return Err(self.corruption(
                     number,
                     offset,

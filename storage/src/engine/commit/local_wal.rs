@@ -1,7 +1,7 @@
 //! The committer of a single node: appends each frame to its own WAL, and lets it take effect.
 //!
 //! Usually the first attempt succeeds. If the WAL has no space and nothing was written, the frame's commands are
-//! refused and the keyspace goes on. If the outcome is unknown, the committer reads the log back, and appends again
+//! refused and the keyspace goes on. If the outcome is unknown, the committer reads the WAL back, and appends again
 //! unless the frame is there. That is safe, because `apply` skips a second copy.
 
 use std::sync::Arc;
@@ -16,15 +16,15 @@ use crate::model::types::Position;
 use crate::mvcc::apply::Incoming;
 use crate::mvcc::apply::command::Command;
 use crate::wal::frame::{FrameBuffer, FrameHeader, MAX_FRAME_LEN};
-use crate::wal::{AppendError, Log, READ_BYTES};
+use crate::wal::{AppendError, READ_BYTES, Wal};
 
-/// The most attempts to append a frame while the log reports an unknown outcome. Then the keyspace fails.
+/// The most attempts to append a frame while the WAL reports an unknown outcome. Then the keyspace fails.
 const APPEND_ATTEMPTS_MAX: usize = 20;
-/// The delay before another attempt, if the log is full and the frame may already be in it.
+/// The delay before another attempt, if the WAL is full and the frame may already be in it.
 const APPEND_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 impl Committer {
-    /// Appends the frame in flight, and then applies, publishes and answers it. Earlier frames of the log are applied
+    /// Appends the frame in flight, and then applies, publishes and answers it. Earlier frames of the WAL are applied
     /// first.
     pub(super) fn append(
         &mut self,
@@ -36,14 +36,14 @@ impl Committer {
         let mut may_be_logged = false;
         failpoint!(Append, |_| self.refuse_frame(commands, &Error::NoSpace));
         for _ in 0..APPEND_ATTEMPTS_MAX {
-            let append = if frame.len() > MAX_FRAME_LEN { Log::append_large } else { Log::append };
-            match append(self.log.as_mut(), frame, self.state.applied.digest) {
+            let append = if frame.len() > MAX_FRAME_LEN { Wal::append_large } else { Wal::append };
+            match append(self.wal.as_mut(), frame, self.state.applied.digest) {
                 Ok(position) if position == self.state.applied.position.next() => {
                     self.apply_appended(header, frame, position, commands, values)?;
                     return self.check_effect(position);
                 }
 
-                // The remaining cases are rare. Here, the log has earlier frames that are not applied yet.
+                // The remaining cases are rare. Here, the WAL has earlier frames that are not applied yet.
                 Ok(position) => {
                     self.catch_up()?;
                     return self.check_effect(position);
@@ -52,13 +52,13 @@ impl Committer {
                     may_be_logged = true;
                     self.catch_up()?;
                 }
-                // Never refuse a frame that may be in the log: it could reappear with the same number as the next
+                // Never refuse a frame that may be in the WAL: it could reappear with the same number as the next
                 // frame.
                 Err(AppendError::Full) if may_be_logged => {
                     std::thread::sleep(APPEND_RETRY_DELAY);
                     self.catch_up()?;
                 }
-                Err(AppendError::Full) if self.replace_cut_log()? => {}
+                Err(AppendError::Full) if self.replace_cut_wal()? => {}
                 Err(AppendError::Full) => return self.refuse_frame(commands, &Error::NoSpace),
                 Err(AppendError::TooLarge { size, limit }) if size > MAX_FRAME_LEN && !may_be_logged => {
                     return self.refuse_frame(commands, &Error::RequestTooLarge { size, limit });
@@ -70,8 +70,8 @@ impl Committer {
                 Err(AppendError::Final(error)) => return Err(error),
             }
 
-            // The window is empty if `catch_up` has found the frame in the log, and applied it.
-            if self.planner.window.is_empty() {
+            // The window is empty if `catch_up` has found the frame in the WAL, and applied it.
+            if self.planner.in_flight.is_empty() {
                 return Ok(());
             }
         }
@@ -88,22 +88,22 @@ impl Committer {
         values: FrameValues,
     ) -> Result<(), Error> {
         let digest = self.state.applied.digest.chain(frame.bytes());
-        let len = self.log.frame_bytes(frame.len());
+        let len = self.wal.frame_bytes(frame.len());
         let incoming = Incoming { header, position, digest, commands, len };
-        let location = self.value_limits.lasting(self.log.last_appended());
+        let location = self.value_limits.lasting(self.wal.last_appended());
         self.take_effect(&incoming, values, location)
     }
 
     /// Checks that the applied frame has left the window, which means that it took effect. Otherwise `apply` has
     /// skipped it, because a later process writes as the same member.
     fn check_effect(&self, position: Position) -> Result<(), Error> {
-        if self.planner.window.is_empty() {
+        if self.planner.in_flight.is_empty() {
             return Ok(());
         }
-        Err(Error::LogMismatch { position, reason: "another process writes as this member".to_owned() })
+        Err(Error::WalMismatch { position, reason: "another process writes as this member".to_owned() })
     }
 
-    /// Refuses all commands of the frame in flight. No part of the frame may be in the log. The keyspace goes on.
+    /// Refuses all commands of the frame in flight. No part of the frame may be in the WAL. The keyspace goes on.
     #[expect(clippy::unnecessary_wraps, reason = "it ends `append`")]
     fn refuse_frame(&mut self, commands: &[Command], error: &Error) -> Result<(), Error> {
         let frame = self.planner.on_refused();
@@ -117,10 +117,10 @@ impl Committer {
         Ok(())
     }
 
-    /// Recovers a log that is *cut*: it has lost frames, for example because a segment was truncated. Flushes all
-    /// changes from memory, so that the log can begin anew. Returns true if the log was cut and works again.
-    fn replace_cut_log(&mut self) -> Result<bool, Error> {
-        let files = Arc::clone(self.shared.base().value_files().open_files());
+    /// Recovers a WAL that is *cut*: it has lost frames, for example because a segment was truncated. Flushes all
+    /// changes from memory, so that the WAL can begin anew. Returns true if the WAL was cut and works again.
+    fn replace_cut_wal(&mut self) -> Result<bool, Error> {
+        let files = Arc::clone(self.shared.db().value_files().open_files());
         if !files.is_cut() {
             return Ok(false);
         }
@@ -130,17 +130,17 @@ impl Committer {
             return Err(error);
         }
 
-        let flushed = self.shared.published().sources.base.applied().position;
-        self.log.release(flushed.next(), self.state.applied.digest)?;
+        let flushed = self.shared.published().sources.db.applied().position;
+        self.wal.release(flushed.next(), self.state.applied.digest)?;
         self.trimmed = Position(0);
         while self.trim()? {}
         Ok(!files.is_cut())
     }
 
-    /// Applies the log's frames after the applied position.
+    /// Applies the WAL's frames after the applied position.
     fn catch_up(&mut self) -> Result<(), Error> {
         loop {
-            let frames = self.log.read(self.state.applied.position.next(), small!(READ_BYTES, 1))?;
+            let frames = self.wal.read(self.state.applied.position.next(), small!(READ_BYTES, 1))?;
             if frames.is_empty() {
                 return Ok(());
             }
@@ -151,10 +151,10 @@ impl Committer {
     }
 
     /// Logs one more frame at an orderly stop. Its time tells the next start how far the leases have aged. Appending it
-    /// also repairs a log whose files are missing.
+    /// also repairs a WAL whose files are missing.
     pub(super) fn log_last_time(&mut self) -> Result<(), Error> {
         // The next start needs the WAL's files, even if the database file contains all their changes.
-        let files = Arc::clone(self.shared.base().value_files().open_files());
+        let files = Arc::clone(self.shared.db().value_files().open_files());
         let needs_repair = !files.are_in_place() || files.is_cut();
         if needs_repair {
             std::thread::sleep(crate::wal::SETTLE_INTERVAL);

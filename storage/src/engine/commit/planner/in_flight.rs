@@ -1,13 +1,14 @@
-//! The frames of this process that are on their way through the log.
+//! The frames of this process that are on their way through the WAL.
 //!
-//! With one frame in flight, a member's write waits for the rest of that frame's round trip, and then for its own. So on
-//! a slow disk the member proposes further frames meanwhile. `apply` takes a writer's frames only in the order of their
-//! numbers, and passes over all others. For example, if frame 7 is lost, frames 8 and 9 come back without effect, and the
-//! member proposes all three again. To every other rule, a frame in flight is like another member's unapplied frame.
+//! With one frame in flight, a member's write waits for the rest of that frame's round trip, and then for its own. So
+//! on a slow disk the member proposes further frames meanwhile. `apply` takes a writer's frames only in the order of
+//! their numbers, and passes over all others. For example, if frame 7 is lost, frames 8 and 9 come back without effect,
+//! and the member proposes all three again. To every other rule, a frame in flight is like another member's unapplied
+//! frame.
 //!
 //! A write must not take effect long after its caller has given up, because the client may have written newer values at
-//! another member. If such a write is in flight, the member proposes a *fence* in place of all its frames: an empty frame
-//! of the next generation, behind which `apply` passes over every copy of the old ones.
+//! another member. If such a write is in flight, the member proposes a *fence* in place of all its frames: an empty
+//! frame of the next generation, behind which `apply` passes over every copy of the old ones.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use crate::engine::queue::Queued;
 use crate::engine::sequencer::LATE;
 use crate::engine::space::is_compactor_put;
 use crate::memtable::rows::Applied;
-use crate::model::types::{LogId, MemberId, Position, WriterId};
+use crate::model::types::{MemberId, Position, WalId, WriterId};
 use crate::mvcc::apply::State;
 use crate::mvcc::apply::command::Command;
 use crate::wal::frame::{FrameBuffer, FrameHeader};
@@ -38,7 +39,8 @@ pub(super) const COMMANDS_MAX: usize = 64;
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(3);
 /// Frames keep this share of the shortest round trip apart. A usual round trip is up to twice as long.
 const SPACING_SHARE: u32 = 4;
-/// The shortest round trip rises by this share of its distance to each longer one, so it follows a disk that slows down.
+/// The shortest round trip rises by this share of its distance to each longer one, so it follows a disk that slows
+/// down.
 const RISE_SHARE: u32 = 32;
 
 /// Identifies this process in frame headers.
@@ -61,8 +63,8 @@ pub(crate) struct Proposal {
 
 /// The frames in flight. A single node has one at most, and only while it appends.
 #[derive(Debug)]
-pub(crate) struct Window {
-    log: LogId,
+pub(crate) struct InFlight {
+    wal: WalId,
     writer: Writer,
     /// Oldest first, with the numbers that follow the writer's.
     slots: VecDeque<Slot>,
@@ -91,10 +93,10 @@ enum Loss {
     Repeated,
 }
 
-impl Window {
-    pub(super) fn new(log: LogId, writer: Writer) -> Window {
+impl InFlight {
+    pub(super) fn new(wal: WalId, writer: Writer) -> InFlight {
         let slots = VecDeque::new();
-        Window { log, writer, slots, fence: None, loss: Loss::Unseen, shortest_round_trip: Duration::ZERO }
+        InFlight { wal, writer, slots, fence: None, loss: Loss::Unseen, shortest_round_trip: Duration::ZERO }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -155,7 +157,8 @@ impl Window {
         self.loss = Loss::Unseen;
     }
 
-    /// How long a frame with these commands must wait beside those in flight; `None` if one of those must come back first.
+    /// How long a frame with these commands must wait beside those in flight; `None` if one of those must come back
+    /// first.
     pub(super) fn delay_for(&self, commands: &VecDeque<Queued>, now: Duration) -> Option<Duration> {
         let Some(newest) = self.slots.back() else { return Some(Duration::ZERO) };
         let is_open = self.shortest_round_trip >= SLOW_ROUND_TRIP && self.fence.is_none() && !self.is_late(now);
@@ -263,7 +266,7 @@ impl Window {
     }
 
     fn stamp(&self, mut buffer: FrameBuffer) -> Bytes {
-        Bytes::copy_from_slice(buffer.stamp(self.log, Position(0)))
+        Bytes::copy_from_slice(buffer.stamp(self.wal, Position(0)))
     }
 }
 

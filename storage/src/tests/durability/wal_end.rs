@@ -9,7 +9,7 @@ use crate::fs::sim::CrashStyle;
 const END_FILE: &str = "/data/segments.end";
 
 fn open(machine: &Machine) -> Result<Keyspace, Error> {
-    Keyspace::open(&dir(), Options { recent_bytes: 4 << 20, ..small() }, machine.environment())
+    Keyspace::open(&dir(), Options { memtable_bytes: 4 << 20, ..small() }, machine.environment())
 }
 
 fn newest_segment(machine: &Machine) -> PathBuf {
@@ -86,7 +86,7 @@ fn a_downgrade_refuses_a_wal_without_its_first_segment() {
     let before: Vec<_> = contents().collect();
 
     let refusal = downgrade(&dir(), &machine.environment().fs);
-    assert!(matches!(refusal, Err(Error::LogMismatch { position: Position(1), .. })), "{refusal:?}");
+    assert!(matches!(refusal, Err(Error::WalMismatch { position: Position(1), .. })), "{refusal:?}");
     assert!(contents().eq(before));
 }
 
@@ -110,10 +110,10 @@ fn a_member_refuses_records_that_end_too_early() {
     let mut directory = lock();
     directory.open_records().unwrap();
     directory.become_member(1, MemberId(1)).unwrap();
-    let id = directory.open_records().map(|log| crate::wal::Log::id(&log)).unwrap();
+    let id = directory.open_records().map(|wal| crate::wal::Wal::id(&wal)).unwrap();
     drop(directory);
 
-    let recorded = crate::wal::LogEnd { end: Position(4), segment: Position(1), revision: Revision(9) };
+    let recorded = crate::wal::WalEnd { end: Position(4), segment: Position(1), revision: Revision(9) };
     machine.disk.damage("/data/raft.end", 0, &recorded.file_bytes(id)).unwrap();
     let refusal = lock().open_records().unwrap_err();
     assert!(refusal.to_string().contains("without the frames 1 to 3"), "{refusal}");

@@ -1,4 +1,4 @@
-//! Builds the rows of a version in `history`. A version is one row, unless its value overflows redb's current page. The
+//! Builds the rows of a version in `changes`. A version is one row, unless its value overflows redb's current page. The
 //! value is then split into *chunks*: the first fills that page, and the others follow in rows of their own.
 //!
 //! Splitting saves space. redb gives a row above 4 KiB its own page, rounded up to a power of two, and it starts a new
@@ -32,12 +32,12 @@ const ROW_BYTES: usize = 8;
 
 /// Adds the rows of a change to `rows`, continuing in `page`. Returns their size in bytes.
 pub(crate) fn push_rows(change: &Change, page: &mut Page, rows: &mut Vec<Row>) -> usize {
-    let row_key = layout::history_key(change.at);
+    let row_key = layout::change_key(change.at);
     match &change.kind {
         ChangeKind::Put { value, .. } if value.len() > layout::INLINE_MAX_BYTES => {
             push_value(change.at, &change.key, value, page, rows)
         }
-        _ => page.push((row_key.to_vec(), layout::history_row(&row_key, change)), rows),
+        _ => page.push((row_key.to_vec(), layout::change_row(&row_key, change)), rows),
     }
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn push_value(
     page: &mut Page,
     rows: &mut Vec<Row>,
 ) -> usize {
-    let row_key = layout::history_key(at);
+    let row_key = layout::change_key(at);
     let heads = Heads { whole: layout::head_len(user_key, None), cut: layout::head_len(user_key, Some(value.len())) };
 
     let Some(first) = first_chunk(heads, value, page, row_key.len()) else {
@@ -69,7 +69,7 @@ pub(crate) fn push_encoded(
     page: &mut Page,
     rows: &mut Vec<Row>,
 ) -> usize {
-    let row_key = layout::history_key(at);
+    let row_key = layout::change_key(at);
     let head = encoding.head_len(user_key);
     let first = first_chunk(Heads { whole: head, cut: head }, steps, page, row_key.len()).unwrap_or(steps.len());
     let (chunk, rest) = steps.split_at(first);
@@ -128,7 +128,7 @@ fn first_chunk(heads: Heads, value: &[u8], page: &Page, key_len: usize) -> Optio
     Some(least)
 }
 
-/// A model of the last page of `history`, which redb fills while rows are appended.
+/// A model of the last page of `changes`, which redb fills while rows are appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Page {
     used: usize,

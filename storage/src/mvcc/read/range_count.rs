@@ -18,15 +18,15 @@ pub(crate) type Span = (Bytes, Option<Bytes>);
 
 /// The counts that are kept.
 #[derive(Debug, Default)]
-pub(crate) struct Tallies {
-    spans: BTreeMap<Span, Tally>,
+pub(crate) struct RangeCountCache {
+    spans: BTreeMap<Span, RangeCount>,
     counting: usize,
     /// Incremented by every `ask`. Orders the uses and makes tickets unique.
     clock: u64,
 }
 
 #[derive(Debug)]
-struct Tally {
+struct RangeCount {
     /// The number of keys in the span. Until counting finishes, the net change since the ticket was issued.
     keys: i64,
     /// The ticket of the reader that is still counting, if any.
@@ -61,14 +61,14 @@ const KEPT_KEYS_MIN: i64 = 256;
 /// Spans with longer bounds are not cached: a key can be as large as a request.
 const SPAN_BYTES_MAX: usize = 4 << 10;
 
-impl Tallies {
+impl RangeCountCache {
     /// The count of a span at the published revision. A ticket must be settled.
     pub(crate) fn ask(&mut self, start: &Bytes, end: Option<&Bytes>) -> Answer {
         self.clock += 1;
         let span = (start.clone(), end.cloned());
-        if let Some(tally) = self.spans.get_mut(&span) {
-            tally.used = self.clock;
-            return if tally.counting.is_none() { Answer::Known(tally.keys) } else { Answer::Unknown };
+        if let Some(range_count) = self.spans.get_mut(&span) {
+            range_count.used = self.clock;
+            return if range_count.counting.is_none() { Answer::Known(range_count.keys) } else { Answer::Unknown };
         }
         if self.counting >= COUNTING_MAX || start.len() + end.map_or(0, Bytes::len) > SPAN_BYTES_MAX {
             return Answer::Unknown;
@@ -76,7 +76,7 @@ impl Tallies {
         // Copied, because the key of a request keeps all of the request in memory.
         let span = (Bytes::copy_from_slice(start), end.map(|end| Bytes::copy_from_slice(end)));
         let ticket = Ticket(self.clock);
-        self.spans.insert(span, Tally { keys: 0, counting: Some(ticket), used: self.clock });
+        self.spans.insert(span, RangeCount { keys: 0, counting: Some(ticket), used: self.clock });
         self.counting += 1;
         Answer::Count(ticket)
     }
@@ -84,16 +84,19 @@ impl Tallies {
     /// Settles a ticket. `counted` is the span's count in the ticket's view, or `None` if counting failed.
     pub(crate) fn settle(&mut self, start: &Bytes, end: Option<&Bytes>, ticket: Ticket, counted: Option<i64>) {
         let span = (start.clone(), end.cloned());
-        let Some(tally) = self.spans.get_mut(&span).filter(|tally| tally.counting == Some(ticket)) else { return };
+        let Some(range_count) = self.spans.get_mut(&span).filter(|range_count| range_count.counting == Some(ticket))
+        else {
+            return;
+        };
         self.counting -= 1;
-        tally.counting = None;
+        range_count.counting = None;
         match counted {
-            Some(keys) if keys >= small!(KEPT_KEYS_MIN, 1) => tally.keys += keys,
+            Some(keys) if keys >= small!(KEPT_KEYS_MIN, 1) => range_count.keys += keys,
             _ => drop(self.spans.remove(&span)),
         }
         if self.spans.len() - self.counting > KEPT_MAX {
-            let settled = self.spans.iter().filter(|(_, tally)| tally.counting.is_none());
-            let oldest = settled.min_by_key(|(_, tally)| tally.used).map(|(span, _)| span.clone());
+            let settled = self.spans.iter().filter(|(_, range_count)| range_count.counting.is_none());
+            let oldest = settled.min_by_key(|(_, range_count)| range_count.used).map(|(span, _)| span.clone());
             oldest.and_then(|oldest| self.spans.remove(&oldest));
         }
     }
@@ -103,8 +106,8 @@ impl Tallies {
         if turnover.is_empty() {
             return;
         }
-        for ((start, end), tally) in &mut self.spans {
-            tally.keys += turnover.within(start, end.as_ref());
+        for ((start, end), range_count) in &mut self.spans {
+            range_count.keys += turnover.within(start, end.as_ref());
         }
     }
 }
@@ -227,56 +230,56 @@ mod tests {
         (Bytes::from(name.to_owned()), Some(Bytes::from(format!("{name}~"))))
     }
 
-    fn ask(tallies: &mut Tallies, name: &str) -> Answer {
+    fn ask(range_counts: &mut RangeCountCache, name: &str) -> Answer {
         let (start, end) = span(name);
-        tallies.ask(&start, end.as_ref())
+        range_counts.ask(&start, end.as_ref())
     }
 
-    fn settle(tallies: &mut Tallies, name: &str, answer: Answer, counted: Option<i64>) {
+    fn settle(range_counts: &mut RangeCountCache, name: &str, answer: Answer, counted: Option<i64>) {
         let (start, end) = span(name);
         let Answer::Count(ticket) = answer else { panic!("no ticket: {answer:?}") };
-        tallies.settle(&start, end.as_ref(), ticket, counted);
+        range_counts.settle(&start, end.as_ref(), ticket, counted);
     }
 
     #[test]
     fn what_is_published_while_somebody_counts_is_not_lost() {
-        let mut tallies = Tallies::default();
-        let ticket = ask(&mut tallies, "a");
-        assert_eq!(ask(&mut tallies, "a"), Answer::Unknown);
+        let mut range_counts = RangeCountCache::default();
+        let ticket = ask(&mut range_counts, "a");
+        assert_eq!(ask(&mut range_counts, "a"), Answer::Unknown);
         let frame =
             [change("a1", 1), change("a2", 1), change("a2", 0), change("a3", 2), change("b", 1), change("a4", 0)];
-        tallies.learn(&Turnover::of(&frame));
-        settle(&mut tallies, "a", ticket, Some(1000));
-        assert_eq!(ask(&mut tallies, "a"), Answer::Known(1000));
-        tallies.learn(&Turnover::of(&[change("a5", 1)]));
-        assert_eq!(ask(&mut tallies, "a"), Answer::Known(1001));
+        range_counts.learn(&Turnover::of(&frame));
+        settle(&mut range_counts, "a", ticket, Some(1000));
+        assert_eq!(ask(&mut range_counts, "a"), Answer::Known(1000));
+        range_counts.learn(&Turnover::of(&[change("a5", 1)]));
+        assert_eq!(ask(&mut range_counts, "a"), Answer::Known(1001));
     }
 
     #[test]
     fn small_and_failed_counts_leave_nothing() {
-        let mut tallies = Tallies::default();
+        let mut range_counts = RangeCountCache::default();
         for counted in [None, Some(KEPT_KEYS_MIN - 1)] {
-            let ticket = ask(&mut tallies, "a");
-            settle(&mut tallies, "a", ticket, counted);
-            assert!(tallies.spans.is_empty() && tallies.counting == 0);
+            let ticket = ask(&mut range_counts, "a");
+            settle(&mut range_counts, "a", ticket, counted);
+            assert!(range_counts.spans.is_empty() && range_counts.counting == 0);
         }
     }
 
     #[test]
     fn the_table_is_bounded() {
-        let mut tallies = Tallies::default();
+        let mut range_counts = RangeCountCache::default();
         for number in 0..2 * KEPT_MAX {
             let name = format!("{number:04}");
-            let ticket = ask(&mut tallies, &name);
-            settle(&mut tallies, &name, ticket, Some(1000));
-            assert_eq!(ask(&mut tallies, "0000"), Answer::Known(1000), "what is used stays");
+            let ticket = ask(&mut range_counts, &name);
+            settle(&mut range_counts, &name, ticket, Some(1000));
+            assert_eq!(ask(&mut range_counts, "0000"), Answer::Known(1000), "what is used stays");
         }
-        assert_eq!(tallies.spans.len(), KEPT_MAX);
+        assert_eq!(range_counts.spans.len(), KEPT_MAX);
         for number in 0..2 * COUNTING_MAX {
             let expected = number < COUNTING_MAX;
-            assert_eq!(matches!(ask(&mut tallies, &format!("x{number}")), Answer::Count(_)), expected);
+            assert_eq!(matches!(ask(&mut range_counts, &format!("x{number}")), Answer::Count(_)), expected);
         }
         let large = Bytes::from(vec![1; SPAN_BYTES_MAX + 1]);
-        assert_eq!(Tallies::default().ask(&large, None), Answer::Unknown);
+        assert_eq!(RangeCountCache::default().ask(&large, None), Answer::Unknown);
     }
 }

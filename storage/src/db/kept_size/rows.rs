@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use redb::WriteTransaction;
 
-use super::{CountBasis, KeptHistoryTally};
-use crate::db::BaseReader;
+use super::{CountBasis, KeptHistorySize};
+use crate::db::DbReader;
 use crate::db::file::errors::InTable;
 use crate::db::read::history_count::{CountedStretch, PrefixCount};
 use crate::db::schema::compression::Compression;
@@ -98,33 +98,34 @@ impl StoredRows {
     }
 }
 
-impl BaseReader {
+impl DbReader {
     /// The stored count; an empty one if any of its rows is outdated or corrupt. Errors: `Io`; `Corrupt` for a page.
-    pub(in crate::db) fn stored_tally(&self) -> Result<KeptHistoryTally, Error> {
+    pub(in crate::db) fn stored_kept_size(&self) -> Result<KeptHistorySize, Error> {
         let table = self.txn.open_table(META).in_table("meta")?;
         let expected = fingerprint(&CountBasis { kept: self.kept.clone(), meta: self.meta });
         let is_current = read_row(&table, FINGERPRINT, |row| row.array()).is_ok_and(|found| Digest(found) == expected);
 
-        let mut tally = KeptHistoryTally::default();
+        let mut kept_size = KeptHistorySize::default();
         for row in table.range::<&[u8]>(STRETCHES.as_bytes()..AFTER_STRETCHES.as_bytes()).in_table("meta")? {
             let (key, row) = row.in_table("meta")?;
-            let oldest_retained = tally.stretches.last().map_or(Revision::FIRST, |previous| previous.upto);
+            let oldest_retained = kept_size.stretches.last().map_or(Revision::FIRST, |previous| previous.upto);
             match layout::unseal("meta", key.value(), row.value()).and_then(decode) {
                 Ok(stretch)
                     if is_current
                         && stretch.behind >= oldest_retained
                         && name(stretch.upto).as_bytes() == key.value() =>
                 {
-                    tally.stretches.push(Arc::new(stretch));
+                    kept_size.stretches.push(Arc::new(stretch));
                 }
                 _ => {
                     let stored = StoredRows { has_leftovers: true, ..StoredRows::default() };
-                    return Ok(KeptHistoryTally { stretches: Vec::new(), stored });
+                    return Ok(KeptHistorySize { stretches: Vec::new(), stored });
                 }
             }
         }
-        tally.stored.stretches = tally.stretches.iter().map(|stretch| (stretch.upto, Arc::clone(stretch))).collect();
-        Ok(tally)
+        kept_size.stored.stretches =
+            kept_size.stretches.iter().map(|stretch| (stretch.upto, Arc::clone(stretch))).collect();
+        Ok(kept_size)
     }
 }
 

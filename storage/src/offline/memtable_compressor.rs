@@ -1,4 +1,4 @@
-//! Compresses the values of an import's part on a thread of its own, while the part is being filled.
+//! Compresses the values of an import's memtable on a thread of its own, while the memtable is being filled.
 
 use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
@@ -10,18 +10,18 @@ use crate::model::error::Error;
 /// Changes go to the thread in batches of this weight, so that it wakes seldom.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// The compression of one part. The size of the part limits its queue and its result.
+/// The compression of one memtable. The size of the memtable limits its queue and its result.
 #[derive(Debug)]
-pub(super) struct PartCompressor {
+pub(super) struct MemtableCompressor {
     batch: Vec<Arc<Change>>,
     batch_bytes: usize,
     batches: mpsc::Sender<Vec<Arc<Change>>>,
     thread: JoinHandle<CompressedValues>,
 }
 
-impl PartCompressor {
+impl MemtableCompressor {
     /// Errors: `Io`.
-    pub(super) fn start() -> Result<PartCompressor, Error> {
+    pub(super) fn start() -> Result<MemtableCompressor, Error> {
         let (batches, received) = mpsc::channel::<Vec<Arc<Change>>>();
         let compress = move || {
             let mut values = CompressedValues::default();
@@ -30,10 +30,10 @@ impl PartCompressor {
         };
         let thread = thread::Builder::new().name("compress".to_owned()).spawn(inherit!(compress));
         let thread = thread.map_err(|error| Error::io("start the compression thread", &error))?;
-        Ok(PartCompressor { batch: Vec::new(), batch_bytes: 0, batches, thread })
+        Ok(MemtableCompressor { batch: Vec::new(), batch_bytes: 0, batches, thread })
     }
 
-    /// Takes the next change of the part.
+    /// Takes the next change of the memtable.
     pub(super) fn add(&mut self, change: Arc<Change>) {
         self.batch_bytes += change.weight();
         self.batch.push(change);

@@ -1,10 +1,10 @@
 //! A log far away on a bad day: lost answers, copies, delays, a full disk, another history.
 
 use super::*;
-use crate::wal::{MemoryLog, Trick};
+use crate::wal::{MemoryWal, Trick};
 
-fn open(machine: &Machine, log: &MemoryLog) -> Result<Keyspace, Error> {
-    Keyspace::open_with_log(&dir(), small(), machine.environment(), Box::new(log.clone()))
+fn open(machine: &Machine, wal: &MemoryWal) -> Result<Keyspace, Error> {
+    Keyspace::open_with_wal(&dir(), small(), machine.environment(), Box::new(wal.clone()))
 }
 
 #[test]
@@ -12,9 +12,9 @@ fn lost_answers_copies_and_delays_neither_lose_nor_repeat_a_write() {
     let (mut writes, mut restarts) = (0, 0);
     for seed in seeds(30) {
         let machine = Machine::new(seed);
-        let log = MemoryLog::new(LogId(7));
-        log.chaos(seed, 40);
-        let mut keyspace = open(&machine, &log).unwrap();
+        let wal = MemoryWal::new(WalId(7));
+        wal.chaos(seed, 40);
+        let mut keyspace = open(&machine, &wal).unwrap();
         let mut acknowledged = Vec::new();
         for n in 0..120 {
             let reply = loop {
@@ -28,7 +28,7 @@ fn lost_answers_copies_and_delays_neither_lose_nor_repeat_a_write() {
             writes += 1;
             if n % 29 == 0 {
                 drop(keyspace);
-                keyspace = open(&machine, &log).unwrap();
+                keyspace = open(&machine, &wal).unwrap();
                 restarts += 1;
             }
             if n % 17 == 0 {
@@ -47,27 +47,27 @@ fn lost_answers_copies_and_delays_neither_lose_nor_repeat_a_write() {
 
 #[test]
 fn a_full_log_refuses_and_takes_writes_again_when_there_is_space() {
-    let (machine, log) = (Machine::new(1), MemoryLog::new(LogId(7)));
-    let keyspace = open(&machine, &log).unwrap();
+    let (machine, wal) = (Machine::new(1), MemoryWal::new(WalId(7)));
+    let keyspace = open(&machine, &wal).unwrap();
     keyspace.put(put("a", "1")).wait().unwrap();
-    log.set_full(true);
+    wal.set_full(true);
     assert_eq!(keyspace.put(put("a", "2")).wait(), Err(Error::NoSpace));
     assert_eq!(keyspace.inner.shared.refusals.load(Ordering::SeqCst), 1, "a running `close` would report it");
-    log.set_full(false);
+    wal.set_full(false);
     assert_eq!(keyspace.put(put("a", "3")).wait().unwrap().revision, Revision(3));
     assert_eq!(get(&keyspace, "a").unwrap().value, "3");
 }
 
 #[test]
 fn a_frame_of_a_process_that_was_replaced_has_no_effect() {
-    let (machine, log) = (Machine::new(1), MemoryLog::new(LogId(7)));
-    let first = open(&machine, &log).unwrap();
+    let (machine, wal) = (Machine::new(1), MemoryWal::new(WalId(7)));
+    let first = open(&machine, &wal).unwrap();
     first.put(put("a", "1")).wait().unwrap();
-    log.play(Trick::Delay { calls: 60 });
+    wal.play(Trick::Delay { calls: 60 });
     let lost = first.put(put("a", "late"));
     drop(first);
     drop(lost);
-    let second = open(&Machine { seed: 2, ..machine }, &log).unwrap();
+    let second = open(&Machine { seed: 2, ..machine }, &wal).unwrap();
     for n in 0..100 {
         second.put(put("a", format!("new {n}"))).wait().unwrap();
     }
@@ -78,38 +78,38 @@ fn a_frame_of_a_process_that_was_replaced_has_no_effect() {
 
 #[test]
 fn rewritten_history_is_noticed() {
-    let (machine, log) = (Machine::new(1), MemoryLog::new(LogId(7)));
-    let keyspace = open(&machine, &log).unwrap();
+    let (machine, wal) = (Machine::new(1), MemoryWal::new(WalId(7)));
+    let keyspace = open(&machine, &wal).unwrap();
     for n in 0..10 {
         keyspace.put(put("a", format!("{n}"))).wait().unwrap();
     }
     drop(keyspace);
-    assert!(log.rewrite(Position(4)));
-    match open(&machine, &log) {
-        Err(Error::LogMismatch { position: Position(5), .. }) => {}
+    assert!(wal.rewrite(Position(4)));
+    match open(&machine, &wal) {
+        Err(Error::WalMismatch { position: Position(5), .. }) => {}
         other => panic!("the frame after the rewritten one must not fit: {:?}", other.err()),
     }
 }
 
 #[test]
-fn a_log_that_lost_what_base_holds_is_refused() {
-    let (machine, log) = (Machine::new(1), MemoryLog::new(LogId(7)));
-    let keyspace = open(&machine, &log).unwrap();
+fn a_log_that_lost_what_db_holds_is_refused() {
+    let (machine, wal) = (Machine::new(1), MemoryWal::new(WalId(7)));
+    let keyspace = open(&machine, &wal).unwrap();
     for n in 0..10 {
         keyspace.put(put("a", format!("{n}"))).wait().unwrap();
     }
     keyspace.flush().unwrap();
     drop(keyspace);
-    let emptied = MemoryLog::new(LogId(7));
-    assert!(matches!(open(&machine, &emptied), Err(Error::LogMismatch { position: Position(10), .. })));
+    let emptied = MemoryWal::new(WalId(7));
+    assert!(matches!(open(&machine, &emptied), Err(Error::WalMismatch { position: Position(10), .. })));
 }
 
 #[test]
 fn a_log_that_fails_ends_the_keyspace_and_leaves_it_readable() {
-    let (machine, log) = (Machine::new(1), MemoryLog::new(LogId(7)));
-    let keyspace = open(&machine, &log).unwrap();
+    let (machine, wal) = (Machine::new(1), MemoryWal::new(WalId(7)));
+    let keyspace = open(&machine, &wal).unwrap();
     keyspace.put(put("a", "1")).wait().unwrap();
-    log.fail();
+    wal.fail();
     assert_eq!(keyspace.put(put("a", "2")).wait(), Err(Error::OutcomeUnknown));
     assert_eq!(keyspace.put(put("a", "3")).wait(), Err(Error::Stopped));
     assert_eq!(get(&keyspace, "a").unwrap().value, "1");

@@ -1,4 +1,4 @@
-//! The count of the kept history, which each commit of base keeps true and stores.
+//! The count of the kept history, which each commit of the database file keeps true and stores.
 //!
 //! The count consists of stretches of revisions. Nothing is ever subtracted: a commit drops the stretches whose
 //! versions it changes, and they are counted again, which costs about as much as changing them did. A sweep brings the
@@ -16,7 +16,7 @@ use crate::db::read::history_count::CountedStretch;
 use crate::db::schema::compression::Compression;
 use crate::db::schema::meta::Meta;
 use crate::db::usage::COMMIT_BYTES;
-use crate::db::{Base, KeptHistory, open};
+use crate::db::{Db, KeptHistory, open};
 use crate::locks::lock;
 use crate::model::error::Error;
 use crate::model::history::KeptBytes;
@@ -30,7 +30,7 @@ const BESIDE_BYTES: usize = 32 << 10;
 
 /// The bytes of kept history, by key prefix.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KeptHistoryTally {
+pub(crate) struct KeptHistorySize {
     /// In ascending order. Uncounted revisions may lie between them.
     stretches: Vec<Arc<CountedStretch>>,
     stored: StoredRows,
@@ -49,7 +49,7 @@ impl CountBasis {
     }
 }
 
-impl KeptHistoryTally {
+impl KeptHistorySize {
     pub(crate) fn bytes(&self) -> KeptBytes {
         self.stretches.iter().flat_map(|stretch| &stretch.counts).map(|count| count.bytes).sum()
     }
@@ -128,37 +128,37 @@ impl KeptHistoryTally {
     }
 }
 
-impl Base {
+impl Db {
     /// The count as far as it has come.
-    pub(crate) fn tally(&self) -> KeptHistoryTally {
-        lock(&self.tally).clone()
+    pub(crate) fn kept_size(&self) -> KeptHistorySize {
+        lock(&self.kept_size).clone()
     }
 
     /// Counts on, up to a revision that is compacted, flushed and swept. True if the count is complete. Only the thread
     /// that removes value files may call this. Errors: `Io`, `Corrupt`.
-    pub(crate) fn advance_tally(&self, upto: Revision) -> Result<bool, Error> {
+    pub(crate) fn advance_kept_size(&self, upto: Revision) -> Result<bool, Error> {
         let _commits = lock(&self.commits);
         let reader = self.reader()?;
         let Some(oldest_by_key) = reader.kept().map(|kept| kept.oldest_retained_by_key(upto)) else { return Ok(true) };
 
-        let mut tally = self.tally();
+        let mut kept_size = self.kept_size();
         // After a start, a member may not have applied a compaction again that it has swept already.
-        tally.stretches.retain(|stretch| stretch.upto <= upto);
+        kept_size.stretches.retain(|stretch| stretch.upto <= upto);
         for _ in 0..STEP_STRETCHES {
-            let Some((behind, upto)) = tally.first_hole(oldest_by_key.of_all_keys, upto) else { break };
-            tally.insert(reader.count_kept_history(&oldest_by_key, behind, upto)?);
+            let Some((behind, upto)) = kept_size.first_hole(oldest_by_key.of_all_keys, upto) else { break };
+            kept_size.insert(reader.count_kept_history(&oldest_by_key, behind, upto)?);
         }
 
-        let is_complete = tally.first_hole(oldest_by_key.of_all_keys, upto).is_none();
-        *lock(&self.tally) = tally;
+        let is_complete = kept_size.first_hole(oldest_by_key.of_all_keys, upto).is_none();
+        *lock(&self.kept_size) = kept_size;
         Ok(is_complete)
     }
 
     /// Stores the count in a commit of its own, if counting it again would take long and the volume has space. True if
     /// it has committed. Errors, all fatal: `Io`, `Corrupt`.
-    pub(crate) fn store_tally(&self) -> Result<bool, Error> {
-        let tally = self.tally();
-        let missing: Vec<_> = tally.stored.missing(&tally.stretches).collect();
+    pub(crate) fn store_kept_size(&self) -> Result<bool, Error> {
+        let kept_size = self.kept_size();
+        let missing: Vec<_> = kept_size.stored.missing(&kept_size.stretches).collect();
         if missing.iter().map(|stretch| stretch.changes).sum::<usize>() < small!(CountedStretch::SHORT_CHANGES, 8) {
             return Ok(false);
         }
@@ -168,18 +168,18 @@ impl Base {
             Err(Error::NoSpace) => return Ok(false),
             reserved => reserved?,
         }
-        self.commit_with_tally(|txn, meta, tally| {
-            tally.stored.write(txn.redb, &tally.stretches, &CountBasis::read(txn.redb, meta)?, usize::MAX)?;
+        self.commit_with_kept_size(|txn, meta, kept_size| {
+            kept_size.stored.write(txn.redb, &kept_size.stretches, &CountBasis::read(txn.redb, meta)?, usize::MAX)?;
             Ok((*meta, Vec::new(), true))
         })
     }
 
     /// Compares each stretch with a walk over its revisions. Returns their number.
     #[cfg(test)]
-    pub(crate) fn check_tally(&self) -> u64 {
+    pub(crate) fn check_kept_size(&self) -> u64 {
         let _commits = lock(&self.commits);
         let reader = self.reader().expect("a snapshot");
-        let stretches = self.tally().stretches;
+        let stretches = self.kept_size().stretches;
         for stretch in &stretches {
             let oldest_by_key =
                 reader.kept().expect("only kept history is counted").oldest_retained_by_key(stretch.upto);
@@ -199,9 +199,9 @@ impl Base {
         stretches.len() as u64
     }
 
-    /// Takes over the count of a base of which this one is a verified copy. Errors: `Io`, `Corrupt`.
-    pub(super) fn take_over_tally(&self, original: &Base) -> Result<(), Error> {
-        lock(&self.tally).stretches = original.tally().stretches;
-        self.store_tally().map(drop)
+    /// Takes over the count of a database file of which this one is a verified copy. Errors: `Io`, `Corrupt`.
+    pub(super) fn take_over_kept_size(&self, original: &Db) -> Result<(), Error> {
+        lock(&self.kept_size).stretches = original.kept_size().stretches;
+        self.store_kept_size().map(drop)
     }
 }
