@@ -9,7 +9,7 @@ use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use storage::fs::RealFs;
 use storage::wal::frame::{FrameBuffer, FrameHeader};
-use storage::wal::{LocalWal, Log, MemoryWal};
+use storage::wal::{LocalWal, MemoryWal, Wal};
 use storage::{
     Content, Digest, Environment, Error, Key, KeyRange, Keyspace, MemberId, Op, Options, Position, Put, PutLease,
     PutValue, RangeRequest, SystemClock, SystemEntropy, Txn, WalId, WatchMessage, WatchSpec, WatchStream, WriterId,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raft::prelude::{Entry, EntryType};
 use serde::{Deserialize, Serialize};
 use storage::wal::frame::{Frame, FrameBuffer, FrameHeader, MAX_FRAME_LEN};
-use storage::wal::{AppendError, FramePlace, LocalWal, Log, StoredFrame};
+use storage::wal::{AppendError, FramePlace, LocalWal, StoredFrame, Wal};
 use storage::{Digest, Error, Position};
 
 use crate::encoding::{decode, encode};

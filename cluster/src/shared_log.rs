@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use storage::wal::frame::{FrameBuffer, FrameHeader};
-use storage::wal::{AppendError, Colleagues, FramePlace, Log, StoredFrame};
+use storage::wal::{AppendError, Colleagues, FramePlace, StoredFrame, Wal};
 use storage::{Digest, Error, Position, WalId};
 
 use crate::handle::ClusterHandle;
@@ -33,7 +33,7 @@ impl SharedLog {
     }
 }
 
-impl Log for SharedLog {
+impl Wal for SharedLog {
     fn id(&self) -> WalId {
         self.id
     }

@@ -128,7 +128,12 @@ async fn a_locked_directory_is_named_and_a_cancelled_start_does_not_lock_it() {
     let server = on_a_free_port(dir.path()).start().await.unwrap();
 
     let refusal = on_a_free_port(dir.path()).start().await.unwrap_err();
-    assert!(refusal.is_locked() && refusal.to_string().contains(dir.path().to_str().unwrap()), "{refusal}");
-    assert!(!on_a_free_port(&dir.path().join("identity")).start().await.unwrap_err().is_locked());
+    assert!(
+        matches!(refusal, sternpost::embed::StartError::Locked(_))
+            && refusal.to_string().contains(dir.path().to_str().unwrap()),
+        "{refusal}"
+    );
+    let refusal = on_a_free_port(&dir.path().join("identity")).start().await.unwrap_err();
+    assert!(matches!(refusal, sternpost::embed::StartError::DataDir(_)), "{refusal}");
     server.shutdown().await.unwrap();
 }

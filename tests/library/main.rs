@@ -10,7 +10,6 @@ mod object_watches;
 mod objects;
 mod opening;
 mod range_transactions;
-mod released;
 mod requests;
 mod simulated_disk;
 mod test_server;

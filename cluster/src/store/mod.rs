@@ -17,7 +17,7 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 use raft::prelude::{Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, StorageError};
-use storage::wal::{FramePlace, LocalWal, Log};
+use storage::wal::{FramePlace, LocalWal, Wal};
 use storage::{Error, MemberId, Position, WalId};
 use tracing::info;
 

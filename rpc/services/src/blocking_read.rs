@@ -8,7 +8,7 @@ use rpc_net::memory::{MemoryAccount, MemoryBudget};
 use rpc_state::errors::RequestErrors;
 use rpc_state::state::ServerState;
 use rpc_wire::status;
-use storage::{Error, ErrorKind, ReadPermit};
+use storage::{Error, ReadPermit};
 use tokio::sync::oneshot;
 use tonic::Status;
 
@@ -25,7 +25,7 @@ impl ReadError {
     fn report(self, errors: &RequestErrors) -> Status {
         match self {
             ReadError::NoMemory => status::no_memory(),
-            ReadError::Keyspace(error) if error.kind() == ErrorKind::ReadRefused => status::no_memory(),
+            ReadError::Keyspace(Error::ReadRefused { .. }) => status::no_memory(),
             ReadError::Keyspace(error) => errors.report(&error),
             ReadError::Refused(refusal) => refusal,
         }
@@ -126,6 +126,6 @@ impl ReadPermit for BlockingReadPermit {
             return Ok(());
         }
 
-        Err(Error::read_refused(bytes))
+        Err(Error::ReadRefused { bytes })
     }
 }

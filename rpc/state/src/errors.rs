@@ -52,7 +52,7 @@ impl RequestErrors {
                 );
             }
             Error::Io { .. } if self.is_directory_lost.load(Ordering::Relaxed) => {}
-            Error::Corrupt { .. } | Error::WalMismatch { .. } | Error::Io { .. } => {
+            Error::Corrupt { .. } | Error::WalMismatch { .. } | Error::Io { .. } | Error::Panicked { .. } => {
                 error!(%error, "a request met damage; {AFTER_CORRUPTION_WHILE_RUNNING}. A member of three or more first tries to heal itself");
             }
             _ => {}

@@ -10,22 +10,18 @@ pub enum StartError {
     Settings(String),
     /// An address is in use, or is not this machine's.
     Listen(String),
-    /// The data directory cannot be opened: it is locked, corrupt or a cluster member's, for example.
+    /// The data directory is open already, in this process or in another. A later start may succeed.
+    Locked(String),
+    /// The data directory cannot be opened: it is corrupt or a cluster member's, for example.
     DataDir(String),
     /// The system has refused a thread, or the server's main thread has panicked.
     Thread(String),
 }
 
-impl StartError {
-    /// True if the data directory is open already, in this process or in another. A later start may succeed.
-    pub fn is_locked(&self) -> bool {
-        matches!(self, Self::DataDir(why) if why.contains(storage::dir::HELD))
-    }
-}
-
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Settings(why) | Self::Listen(why) | Self::DataDir(why) | Self::Thread(why)) = self;
+        let (Self::Settings(why) | Self::Listen(why) | Self::Locked(why) | Self::DataDir(why) | Self::Thread(why)) =
+            self;
         f.write_str(why)
     }
 }

@@ -5,6 +5,7 @@ use std::mem::ManuallyDrop;
 use std::sync::{Arc, Once};
 use std::thread::{self, JoinHandle};
 
+use rpc_members::StartError as OpeningError;
 use rpc_members::StartProgress;
 use rpc_net::edge::{self, Listener, LoadedCertificates, TlsSettings};
 use rpc_net::memory::Memory;
@@ -184,7 +185,10 @@ async fn start(mut settings: Settings, host: &Host) -> Result<(ServingNode, Stri
     let state = Arc::new(ServerState::new(Memory::beside(&settings.storage), settings.timing));
     state.metrics.calls.audit.open(settings.audit.as_ref()).map_err(StartError::Settings)?;
     let opened = opening::open(&settings, environment, &state, &StartProgress::default(), None).await;
-    let node = opened.map_err(|error| cannot_open(&error))?;
+    let node = opened.map_err(|error| match error {
+        OpeningError::Storage(storage::Error::Locked { .. }) => StartError::Locked(cannot_open(&error).to_string()),
+        _ => cannot_open(&error),
+    })?;
 
     tokio::spawn(LoadedCertificates::log_expiries(Arc::downgrade(&state.metrics.certificates)));
     let tls = ClientTls::new(settings.tls.clone(), &state.metrics.certificates);

@@ -75,7 +75,7 @@ use file::errors::{InTable, name_file};
 use file::guard::PageGuard;
 use kept_size::{CountBasis, KeptHistorySize};
 pub(crate) use open::check_pages;
-pub(crate) use open::{has_newer_format, pin_value_files, reached, stored_format};
+pub(crate) use open::{pin_value_files, reached, stored_format};
 pub(crate) use read::backward_reader::{BackwardReader, ChangeHead};
 use read::history_count::CountedStretch;
 pub(crate) use read::index_extract::NextVersion;

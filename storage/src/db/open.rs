@@ -304,16 +304,6 @@ pub(super) fn stored_features(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<F
     Ok(read_only(fs, path, 1 << 20)?.meta.all_features())
 }
 
-/// True if the file has a format or a feature that this release does not know. False if it cannot be read.
-pub(crate) fn has_newer_format(fs: &Arc<dyn FileSystem>, path: &Path) -> bool {
-    let read = || {
-        let database = closed_database(fs, path)?;
-        let txn = database.begin_read().in_table("the last commit")?;
-        StoredFormat::read(&txn.open_table(tables::META).in_table("meta")?)
-    };
-    read().is_ok_and(|format| format.features("reading").is_err())
-}
-
 impl DbReader {
     /// Reads only the rows of `meta` that announce features. Errors: `Corrupt`, `Io`.
     pub(super) fn stored_format(&self) -> Result<StoredFormat, Error> {

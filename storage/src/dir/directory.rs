@@ -14,9 +14,9 @@ use super::listing::{
 };
 use super::member_folder::add_guards;
 use super::names::{self as renaming, wal_folder};
-use super::refusal::Refusal;
 use super::state::Contents;
 use super::write_lock::{WalLocks, lock_for_writes};
+use crate::dir::write_lock::locked;
 use crate::fs::{FileSystem, HeldLock, OpenMode, Repairs};
 use crate::locks::lock;
 use crate::model::env::Entropy;
@@ -44,22 +44,22 @@ pub(crate) struct Directory {
 impl Directory {
     /// Locks a directory, and initialises it if it is missing or holds the data of no store. Changes nothing if the
     /// directory is locked, foreign, corrupt, too new, or an unfinished import.
-    pub(crate) fn open(fs: &Arc<dyn FileSystem>, path: &Path, entropy: &dyn Entropy) -> Result<Directory, Refusal> {
+    pub(crate) fn open(fs: &Arc<dyn FileSystem>, path: &Path, entropy: &dyn Entropy) -> Result<Directory, Error> {
         if let Some(reason) = remains_of_store(fs.as_ref(), path)
             && Contents::read(fs.as_ref(), path).is_ok_and(|contents| contents.is_new())
         {
-            return Err(Refusal::foreign(path, &reason));
+            return Err(Error::foreign_directory(path, &reason));
         }
 
         let directory = Directory::open_any(fs, path, entropy)?;
         if directory.identity.replicated {
-            return Err(Refusal::foreign(path, "it belongs to a member of a cluster"));
+            return Err(Error::foreign_directory(path, "it belongs to a member of a cluster"));
         }
         Ok(directory)
     }
 
     /// The same for a directory that may be a member's.
-    pub(crate) fn open_any(fs: &Arc<dyn FileSystem>, path: &Path, entropy: &dyn Entropy) -> Result<Directory, Refusal> {
+    pub(crate) fn open_any(fs: &Arc<dyn FileSystem>, path: &Path, entropy: &dyn Entropy) -> Result<Directory, Error> {
         Directory::open_as(fs, path, entropy, CREATING)
     }
 
@@ -78,9 +78,9 @@ impl Directory {
         path: &Path,
         entropy: &dyn Entropy,
         unfinished: u32,
-    ) -> Result<Directory, Refusal> {
+    ) -> Result<Directory, Error> {
         let path = &locate_whole(fs.as_ref(), path)?;
-        let absolute = fs.absolute(path).map_err(|error| Refusal::foreign(path, &error.to_string()))?;
+        let absolute = fs.absolute(path).map_err(|error| Error::foreign_directory(path, &error.to_string()))?;
         admit(fs.as_ref(), path, unfinished)?;
         fs.create_dir(path).map_err(|error| Error::io(format!("create {}", path.display()), &error))?;
         let deed = if unfinished == FILLING { FILLED } else { OPENED };
@@ -142,7 +142,7 @@ impl Directory {
         let folder = if is_member { Entry::Raft.path(path) } else { wal_folder(fs.as_ref(), path) };
         let Some(wal) = LocalWal::stored_id(fs.as_ref(), &folder) else {
             let advice = if is_member { "replace this member, or restore a snapshot" } else { "restore a snapshot" };
-            return Err(Refusal::foreign(path, &format!("{loss}; no log can stand in for it: {advice}")).into());
+            return Err(Error::foreign_directory(path, &format!("{loss}; no log can stand in for it: {advice}")));
         };
         let has_end_file = exists(fs.as_ref(), &end_entry(is_member).path(path));
         let naming = if has_end_file { Naming::Current } else { Naming::Former };
@@ -427,27 +427,27 @@ fn complete_identity(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Identity, 
     let names = names(fs.as_ref(), path)?;
     match read_identity(fs.as_ref(), path, &names)? {
         Some((identity, COMPLETE)) => Ok(identity),
-        Some(_) => Err(Refusal::foreign(path, "it was never completed").into()),
+        Some(_) => Err(Error::foreign_directory(path, "it was never completed")),
         None if stored_data(fs.as_ref(), path, &names).is_some() => {
             Err(Error::corrupt(path.display().to_string(), "its file identity is missing"))
         }
         None => {
             let ways_on = HandBack::ways_on(fs.as_ref(), path);
-            Err(Refusal::foreign(path, ways_on.as_deref().unwrap_or("it is not a data directory")).into())
+            Err(Error::foreign_directory(path, ways_on.as_deref().unwrap_or("it is not a data directory")))
         }
     }
 }
 
 /// Refuses a directory that may be neither opened nor created.
-fn admit(fs: &dyn FileSystem, path: &Path, unfinished: u32) -> Result<(), Refusal> {
+fn admit(fs: &dyn FileSystem, path: &Path, unfinished: u32) -> Result<(), Error> {
     let is_created = admit_locked(fs, path, unfinished)?.is_none() && unfinished == CREATING;
     let reason = is_created.then(|| trace_of_data(fs, path)).flatten();
-    reason.map_or(Ok(()), |reason| Err(Refusal::foreign(path, &reason)))
+    reason.map_or(Ok(()), |reason| Err(Error::foreign_directory(path, &reason)))
 }
 
 /// The identity and the state of a directory that may be opened; `None` if it may be created. Overlooks traces of data,
 /// because a file system may write the note of a lock at once.
-fn admit_locked(fs: &dyn FileSystem, path: &Path, unfinished: u32) -> Result<Option<(Identity, u32)>, Refusal> {
+fn admit_locked(fs: &dyn FileSystem, path: &Path, unfinished: u32) -> Result<Option<(Identity, u32)>, Error> {
     let names = names(fs, path)?;
     let known = read_identity(fs, path, &names)?;
     check_state(path, known, unfinished)?;
@@ -460,18 +460,20 @@ fn admit_locked(fs: &dyn FileSystem, path: &Path, unfinished: u32) -> Result<Opt
         }),
         None => obstacle(fs, path, &names),
     };
-    reason.map_or(Ok(known), |reason| Err(Refusal::foreign(path, &reason)))
+    reason.map_or(Ok(known), |reason| Err(Error::foreign_directory(path, &reason)))
 }
 
 /// Only a normal start may redo an unfinished creation, and only an import may redo an unfinished import.
-fn check_state(path: &Path, known: Option<(Identity, u32)>, unfinished: u32) -> Result<(), Refusal> {
+fn check_state(path: &Path, known: Option<(Identity, u32)>, unfinished: u32) -> Result<(), Error> {
     match known {
-        Some((_, FILLING)) if unfinished != FILLING => Err(Refusal::foreign(
+        Some((_, FILLING)) if unfinished != FILLING => Err(Error::foreign_directory(
             path,
             "an import into it did not end, or a restore: do it again, or remove the directory",
         )),
-        Some((_, COMPLETE)) if unfinished == FILLING => Err(Refusal::foreign(path, "it holds a keyspace already")),
-        Some((_, CREATING)) if unfinished == FILLING => Err(Refusal::foreign(
+        Some((_, COMPLETE)) if unfinished == FILLING => {
+            Err(Error::foreign_directory(path, "it holds a keyspace already"))
+        }
+        Some((_, CREATING)) if unfinished == FILLING => Err(Error::foreign_directory(
             path,
             "it has the files of a first start that did not end; stop that server, and move this folder away",
         )),
@@ -479,9 +481,9 @@ fn check_state(path: &Path, known: Option<(Identity, u32)>, unfinished: u32) -> 
     }
 }
 
-pub(super) fn take_lock(fs: &dyn FileSystem, path: &Path, note: &str) -> Result<Box<dyn HeldLock>, Refusal> {
+pub(super) fn take_lock(fs: &dyn FileSystem, path: &Path, note: &str) -> Result<Box<dyn HeldLock>, Error> {
     fs.lock_unsigned(&Entry::Lock.path(path), note).map_err(|error| match error.kind() {
-        ErrorKind::WouldBlock => Refusal::locked(path, &error),
+        ErrorKind::WouldBlock => locked(path, &error, error.to_string().trim()),
         _ => Error::io(format!("lock {}", path.display()), &error).into(),
     })
 }

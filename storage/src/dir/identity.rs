@@ -15,7 +15,6 @@
 use std::path::Path;
 
 use super::entries::Entry;
-use super::refusal::Refusal;
 use crate::fs::{FileSystem, OpenMode};
 use crate::model::env::Entropy;
 use crate::model::error::Error;
@@ -57,7 +56,7 @@ pub(super) fn read_identity(
     fs: &dyn FileSystem,
     path: &Path,
     names: &[String],
-) -> Result<Option<(Identity, u32)>, Refusal> {
+) -> Result<Option<(Identity, u32)>, Error> {
     if !names.iter().any(|name| name == Entry::Identity.name()) {
         return Ok(None);
     }
@@ -82,9 +81,9 @@ pub(super) fn encode(identity: &Identity, state: u32) -> Vec<u8> {
     bytes
 }
 
-fn decode(bytes: &[u8], file: &Path) -> Result<(Identity, u32), Refusal> {
+fn decode(bytes: &[u8], file: &Path) -> Result<(Identity, u32), Error> {
     let location = || file.display().to_string();
-    let corrupt = |reason: &str| Refusal::Failure(Error::corrupt(location(), reason));
+    let corrupt = |reason: &str| Error::corrupt(location(), reason);
     let number = |at: usize| bytes.get(at..at + 4).and_then(|part| part.try_into().ok()).map(u32::from_le_bytes);
     let long = |at: usize| bytes.get(at..at + 8).and_then(|part| part.try_into().ok()).map(u64::from_le_bytes);
     if bytes.get(..MAGIC.len()) != Some(MAGIC) {
@@ -93,8 +92,8 @@ fn decode(bytes: &[u8], file: &Path) -> Result<(Identity, u32), Refusal> {
     let format = match number(8) {
         Some(format @ 1..=FORMAT_MAX) => format,
         Some(found) => {
-            let reason = format!("format {found}; this version knows format 1 to format {FORMAT_MAX}");
-            return Err(Refusal::NewerFormat(Error::newer_format(format!("open {}", location()), &reason)));
+            let obstacle = format!("format {found}; this version knows format 1 to format {FORMAT_MAX}");
+            return Err(Error::NewerFormat { doing: format!("open {}", location()), obstacle });
         }
         None => return Err(corrupt(&format!("{} of {IDENTITY_LEN} bytes", bytes.len()))),
     };

@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 use super::entries::Entry;
 use super::files::{exists, is_folder, is_plain_file};
 use super::listing::{names, obstacle, part_of_store, stored_data, traces};
-use super::refusal::Refusal;
 use crate::fs::FileSystem;
+use crate::model::error::Error;
 
 /// The arrangement of a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub fn locate(fs: &dyn FileSystem, dir: &Path) -> PathBuf {
 }
 
 /// [`locate`], but refuses a directory whose data is not all in one known location.
-pub(super) fn locate_whole(fs: &dyn FileSystem, dir: &Path) -> Result<PathBuf, Refusal> {
+pub(super) fn locate_whole(fs: &dyn FileSystem, dir: &Path) -> Result<PathBuf, Error> {
     let folder = Entry::EtcdMember.path(dir);
     let store = locate(fs, dir);
 
@@ -62,7 +62,7 @@ pub(super) fn locate_whole(fs: &dyn FileSystem, dir: &Path) -> Result<PathBuf, R
     } else {
         return Ok(store);
     };
-    Err(Refusal::foreign(dir, reason))
+    Err(Error::foreign_directory(dir, reason))
 }
 
 /// True for a folder that cannot be read too: it may be another user's.

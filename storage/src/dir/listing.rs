@@ -8,7 +8,6 @@ use super::hand_back::HandBack;
 use super::identity::{IDENTITY_LEN, MAGIC};
 use super::layout::{has_snap_guard, locate};
 use super::member_folder::is_etcds;
-use super::refusal::Refusal;
 use crate::fs::{FileSystem, OpenMode};
 use crate::model::error::Error;
 use crate::shell::quoted_path;
@@ -267,10 +266,10 @@ pub(super) fn beginning(fs: &dyn FileSystem, file: &Path) -> std::io::Result<Vec
     file.read_at(0, &mut bytes).map(|()| bytes)
 }
 
-pub(super) fn names(fs: &dyn FileSystem, path: &Path) -> Result<Vec<String>, Refusal> {
+pub(super) fn names(fs: &dyn FileSystem, path: &Path) -> Result<Vec<String>, Error> {
     match fs.metadata(path) {
         Ok(None) => Ok(Vec::new()),
-        Ok(Some(metadata)) if !metadata.is_dir => Err(Refusal::foreign(path, "it is a file, not a directory")),
+        Ok(Some(metadata)) if !metadata.is_dir => Err(Error::foreign_directory(path, "it is a file, not a directory")),
         Ok(Some(_)) => Ok(list_names(fs, path)?),
         Err(error) => Err(Error::io(format!("look at {}", path.display()), &error).into()),
     }

@@ -21,7 +21,6 @@ mod member_folder;
 mod migration;
 mod names;
 mod nesting;
-mod refusal;
 mod replacement;
 mod start_ban;
 mod state;
@@ -30,7 +29,6 @@ mod tests;
 mod value_files;
 mod write_lock;
 
-pub use crate::model::error_kind::HELD;
 pub(crate) use directory::Directory;
 pub use diverged::DivergedFiles;
 pub use entries::Entry;
@@ -42,7 +40,6 @@ pub use layout::{Layout, locate};
 pub use listing::{former_member_folder, remains_of_store};
 pub use migration::Migration;
 pub use nesting::{Nesting, NestingOutcome};
-pub(crate) use refusal::Refusal;
 pub use replacement::{ReplacedFiles, Replacement};
 pub use start_ban::StartBan;
 pub use state::{

@@ -13,7 +13,7 @@ use super::directory::take_lock;
 use super::entries::Entry;
 use super::files::{exists, is_folder};
 use super::names::wal_folder;
-use super::refusal::Refusal;
+use crate::fs::HeldHere;
 use crate::fs::{FileSystem, HeldLock};
 use crate::model::error::Error;
 
@@ -29,7 +29,7 @@ pub(super) fn lock_for_writes(
     fs: &dyn FileSystem,
     dir: &Path,
     note: &str,
-) -> Result<(Box<dyn HeldLock>, WalLocks), Refusal> {
+) -> Result<(Box<dyn HeldLock>, WalLocks), Error> {
     // The file goes first, because it names its holder. But a holder that finds a stranger's lock on a new file gives
     // the directory up, so a refused caller must not create one.
     let mut wals = WalLocks::default();
@@ -44,16 +44,21 @@ pub(super) fn lock_for_writes(
 
 impl WalLocks {
     /// Locks the folders that exist and are not yet held.
-    pub(super) fn take_missing(&mut self, fs: &dyn FileSystem, dir: &Path) -> Result<(), Refusal> {
+    pub(super) fn take_missing(&mut self, fs: &dyn FileSystem, dir: &Path) -> Result<(), Error> {
         for (held, folder) in [(&mut self.single, wal_folder(fs, dir)), (&mut self.member, Entry::Raft.path(dir))] {
             if held.is_some() || !is_folder(fs, &folder) {
                 continue;
             }
             *held = fs.lock_dir(&folder).map_err(|error| match error.kind() {
-                ErrorKind::WouldBlock => Refusal::locked_by(dir, &error, &format!("{} is locked", folder.display())),
+                ErrorKind::WouldBlock => locked(dir, &error, &format!("{} is locked", folder.display())),
                 _ => Error::io(format!("lock {}", folder.display()), &error).into(),
             })?;
         }
         Ok(())
     }
+}
+
+/// The error for a lock that `refusal` says is taken. `holder` is the note in the lock file.
+pub(super) fn locked(dir: &Path, refusal: &std::io::Error, holder: &str) -> Error {
+    Error::Locked { directory: dir.to_owned(), holder: holder.to_owned(), is_held_here: HeldHere::is_cause_of(refusal) }
 }

@@ -380,7 +380,7 @@ impl Shared {
     /// Fails the keyspace after a thread panicked. An invariant is broken, so unfinished work is left untouched.
     pub(crate) fn panicked(&self, thread: &str) {
         self.db().leak_database();
-        self.fail(Error::panicked(thread));
+        self.fail(Error::Panicked { thread: thread.to_owned() });
     }
 
     /// Records that the committer has exited. Only the maintenance thread may still write to the database file.

@@ -1,8 +1,8 @@
 //! The one error type of the store. Its variants include the numbers that explain them.
 
 use std::fmt;
+use std::path::{Path, PathBuf};
 
-use crate::model::error_kind::ErrorKind;
 use crate::model::types::{LeaseId, Position, WatchId};
 
 /// Why a request failed, or why the keyspace cannot continue.
@@ -10,9 +10,8 @@ use crate::model::types::{LeaseId, Position, WatchId};
 /// Most variants refuse a request, which has then written nothing. The [final](Error::is_final) ones may end the
 /// keyspace: it refuses all further writes, and its published data stays readable. `OutcomeUnknown` after a timeout
 /// does not end it.
-///
-/// Some variants stand for several causes. [`Error::kind`] tells them apart.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Error {
     /// A key is empty.
     KeyNotProvided,
@@ -22,13 +21,22 @@ pub enum Error {
     ValueProvided,
     /// A put asks to keep the key's lease, but also gives a lease.
     LeaseProvided,
-    /// A transaction has too many conditions or operations, or is nested too deep. Also a deletion whose keys do not
-    /// fit into memory; see [`Error::deletable_keys`].
+    /// A transaction has too many conditions or operations, or is nested too deep.
     TooManyOps {
-        /// The length of the longest list, or the depth; `usize::MAX` for a deletion.
+        /// The length of the longest list, or the depth.
         found: usize,
         /// The limit.
         limit: usize,
+    },
+    /// A deletion or revocation does not fit into memory, or into the free disk space.
+    DeletionTooLarge {
+        /// The number of keys that would fit.
+        fitting_keys: usize,
+    },
+    /// A server has ended a read, because it lacks memory or the caller is gone.
+    ReadRefused {
+        /// The further bytes that the read asked for.
+        bytes: usize,
     },
     /// A transaction puts a key twice, or puts a key that it also deletes.
     DuplicateKey,
@@ -99,6 +107,35 @@ pub enum Error {
     /// The command may or may not take effect: the WAL failed while the command was being written, or the [disk is
     /// stalled](crate::Keyspace::disk_stall).
     OutcomeUnknown,
+    /// The directory is open already. A later attempt may succeed.
+    Locked {
+        /// The data directory.
+        directory: PathBuf,
+        /// The note in its lock file.
+        holder: String,
+        /// True if this process has it open.
+        is_held_here: bool,
+    },
+    /// The directory contains something else than the caller has asked for, such as the data of a cluster's member or
+    /// an unfinished import.
+    ForeignDirectory {
+        /// The path that was given.
+        directory: PathBuf,
+        /// What it contains.
+        reason: String,
+    },
+    /// A newer release wrote the data.
+    NewerFormat {
+        /// The operation, with the file.
+        doing: String,
+        /// The format or feature that this release does not know.
+        obstacle: String,
+    },
+    /// A thread of the keyspace has panicked, which ends the keyspace.
+    Panicked {
+        /// The thread's name.
+        thread: String,
+    },
     /// An input/output error that ends the keyspace.
     Io {
         /// The operation, with the file.
@@ -133,10 +170,21 @@ impl Error {
         Error::Corrupt { place: place.into(), reason: reason.into() }
     }
 
+    pub(crate) fn foreign_directory(directory: &Path, reason: &str) -> Error {
+        Error::ForeignDirectory { directory: directory.to_owned(), reason: reason.to_owned() }
+    }
+
     /// True if this error may have ended the keyspace, so that it accepts no more writes. It has not if a write only
     /// timed out, or if only the reads of a write's reply failed.
     pub fn is_final(&self) -> bool {
-        matches!(self, Error::OutcomeUnknown | Error::Io { .. } | Error::Corrupt { .. } | Error::WalMismatch { .. })
+        matches!(
+            self,
+            Error::OutcomeUnknown
+                | Error::Panicked { .. }
+                | Error::Io { .. }
+                | Error::Corrupt { .. }
+                | Error::WalMismatch { .. }
+        )
     }
 }
 
@@ -147,14 +195,14 @@ impl fmt::Display for Error {
             Error::KeyNotFound => write!(f, "a put keeps the value or the lease of a key that does not exist"),
             Error::ValueProvided => write!(f, "a put keeps the key's value, but also gives a value"),
             Error::LeaseProvided => write!(f, "a put keeps the key's lease, but also gives a lease"),
-            Error::TooManyOps { limit, .. } if self.kind() == ErrorKind::DeletionTooLarge => {
-                write!(f, "too many keys to delete at once: only {limit} fit; delete them in smaller ranges")
+            Error::DeletionTooLarge { fitting_keys } => {
+                write!(f, "too many keys to delete at once: only {fitting_keys} fit; delete them in smaller ranges")
             }
             Error::TooManyOps { found, limit } => write!(f, "{found} operations in a transaction, {limit} allowed"),
             Error::DuplicateKey => write!(f, "a transaction puts a key twice, or puts and deletes it"),
             Error::InvalidSortOption => write!(f, "unknown sort order or target"),
-            Error::RequestTooLarge { size, .. } if self.kind() == ErrorKind::ReadRefused => {
-                write!(f, "a read was refused {size} more bytes of memory, or its caller is gone")
+            Error::ReadRefused { bytes } => {
+                write!(f, "a read was refused {bytes} more bytes of memory, or its caller is gone")
             }
             Error::RequestTooLarge { size, limit } => write!(f, "request of {size} bytes, {limit} allowed"),
             Error::Compacted { asked, compacted } if asked == compacted => {
@@ -179,6 +227,20 @@ impl fmt::Display for Error {
             Error::TooManyRequests { queued } => write!(f, "{queued} commands are waiting already"),
             Error::Stopped => write!(f, "the keyspace is stopped"),
             Error::OutcomeUnknown => write!(f, "the log failed or hangs: the command may or may not take effect"),
+            Error::Locked { directory, holder, is_held_here: true } => write!(
+                f,
+                "open data directory {}: this process holds it ({holder}): call `close`, or drop every Keyspace, \
+                 Objects and embedded server that has it open",
+                directory.display()
+            ),
+            Error::Locked { directory, holder, is_held_here: false } => {
+                write!(f, "open data directory {}: another process holds it ({holder})", directory.display())
+            }
+            Error::ForeignDirectory { directory, reason } => {
+                write!(f, "open data directory {}: {reason}", directory.display())
+            }
+            Error::NewerFormat { doing, obstacle } => write!(f, "{doing}: {obstacle}; use a newer release"),
+            Error::Panicked { thread } => write!(f, "the {thread} thread panicked"),
             Error::Io { doing, reason } => write!(f, "{doing}: {reason}"),
             Error::Corrupt { place, reason } => write!(f, "{place} is damaged: {reason}"),
             Error::WalMismatch { position, reason } => {

@@ -163,3 +163,8 @@ fn history(keyspace: &Keyspace, from: i64) -> Vec<Arc<Change>> {
     }
     seen
 }
+
+/// The number of keys that would fit, if this error refuses a deletion.
+fn deletable_keys(error: &Error) -> Option<usize> {
+    if let Error::DeletionTooLarge { fitting_keys } = error { Some(*fitting_keys) } else { None }
+}

@@ -21,12 +21,9 @@ pub use recognition::*;
 /// The conversion has no effect. An error of the keyspace or the disk also needs a log line, so a server passes those to
 /// `RequestErrors::report`, which calls this.
 pub fn of(error: &Error) -> Status {
-    if let Some(keys) = error.deletable_keys() {
-        return deletion_too_large(keys);
-    }
-
     let (code, text) = parts(error);
     match error {
+        Error::DeletionTooLarge { fitting_keys } => deletion_too_large(*fitting_keys),
         // etcd has no such errors, and only an operator gets them.
         Error::ShrinkFailed { reason } => Status::new(code, format!("{text}: {reason}")),
         Error::NoRoomToShrink { needed, free } => {
@@ -51,7 +48,7 @@ fn parts(error: &Error) -> (Code, &'static str) {
         Error::TooManyOps { .. } => (Code::InvalidArgument, TOO_MANY_OPS),
         Error::DuplicateKey => (Code::InvalidArgument, "etcdserver: duplicate key given in txn request"),
         Error::InvalidSortOption => (Code::InvalidArgument, "etcdserver: invalid sort option"),
-        Error::RequestTooLarge { .. } => (Code::InvalidArgument, REQUEST_TOO_LARGE),
+        Error::RequestTooLarge { .. } | Error::ReadRefused { .. } => (Code::InvalidArgument, REQUEST_TOO_LARGE),
         Error::Compacted { .. } => (Code::OutOfRange, COMPACTED),
         Error::Future { .. } => (Code::OutOfRange, "etcdserver: mvcc: required revision is a future revision"),
         Error::LeaseNotFound(_) => (Code::NotFound, "etcdserver: requested lease not found"),
@@ -69,9 +66,9 @@ fn parts(error: &Error) -> (Code, &'static str) {
         Error::Stopped => (Code::Unavailable, STOPPED),
         // The text that means "it may have happened" to every client: none retries a write after it.
         Error::OutcomeUnknown => (Code::Unavailable, "etcdserver: request timed out"),
-        // The process ends within a second; another try, elsewhere or later, is right.
-        Error::Io { .. } => (Code::Unavailable, STOPPED),
         Error::Corrupt { .. } | Error::WalMismatch { .. } => (Code::DataLoss, CORRUPT),
+        // The others end the keyspace, and the process within a second. Another try, elsewhere or later, is right.
+        _ => (Code::Unavailable, STOPPED),
     }
 }
 

@@ -223,6 +223,6 @@ impl StoredFormat {
             [name] => format!("it uses the feature {name}, which this release does not know"),
             names => format!("it uses the features {}, which this release does not know", names.join(", ")),
         };
-        Err(Error::newer_format(doing, &obstacle))
+        Err(Error::NewerFormat { doing: doing.into(), obstacle })
     }
 }

@@ -131,7 +131,7 @@ impl KeyspaceBuilder {
     /// counts 288 bytes and its length, and more with a lease or `prev_kv`. The default is 1 GiB.
     ///
     /// A larger deletion, transaction or revocation is refused with the [number of keys that
-    /// fit](Error::deletable_keys). A larger lease that expires loses its keys over several revisions.
+    /// fit](Error::DeletionTooLarge). A larger lease that expires loses its keys over several revisions.
     pub fn deletion_bytes(self, bytes: usize) -> KeyspaceBuilder {
         KeyspaceBuilder { deletion_bytes: bytes, ..self }
     }

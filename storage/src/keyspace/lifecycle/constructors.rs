@@ -22,7 +22,7 @@ impl Keyspace {
     /// does the same with defaults, and has an error type that tells the causes apart. No kept history is dropped
     /// before the first write or [`Keyspace::keep_history`].
     ///
-    /// Errors, with nothing changed: `Io` if the directory is open already, foreign, unreadable or of a newer format;
+    /// Errors, with nothing changed: `Locked`, `ForeignDirectory`, `NewerFormat`; `Io` if it is unreadable;
     /// `Corrupt` or `WalMismatch` if its data is corrupt.
     pub fn open(dir: &Path, options: Options, environment: Environment) -> Result<Keyspace, Error> {
         let opened = open::open(dir, &options, DELETION_BYTES_DEFAULT, &environment)?;

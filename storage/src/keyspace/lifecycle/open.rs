@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use crate::db::{self, Db, DbReader};
-use crate::dir::{Directory, Identity, Refusal};
+use crate::dir::{Directory, Identity};
 use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
 use crate::engine::commit::planner::{Planner, Writer};
 use crate::engine::commit::value_spans::ValueLimits;
@@ -68,13 +68,12 @@ pub(crate) fn open(
     options: &Options,
     deletion_bytes: usize,
     environment: &Environment,
-) -> Result<Opened, Refusal> {
+) -> Result<Opened, Error> {
     let mut directory = Directory::open(&environment.fs, path, environment.entropy.as_ref())?;
     let plain = &environment.fs;
     let (ballast, environment) = ballast(&directory, options, environment)?;
     let had_former_names = directory.end_file().is_none();
     let renamed = directory.take_current_names(&environment.fs);
-    let renamed = renamed.map_err(Refusal::Failure);
     let opened = renamed.and_then(|()| open_locked(directory, ballast, (options, deletion_bytes), &environment));
     if opened.is_err() && had_former_names {
         // The previous release may be the way out. The error of the start says more than a second one.
@@ -88,23 +87,23 @@ fn open_locked(
     ballast: Arc<Ballast>,
     (options, deletion_bytes): (&Options, usize),
     environment: &Environment,
-) -> Result<Opened, Refusal> {
+) -> Result<Opened, Error> {
     let fs = &environment.fs;
     let id = directory.identity.wal;
     let created = directory.fresh;
     let (wal, db) = if created {
         let wal = LocalWal::create(fs.clone(), &directory.wal(), id, options.segment_bytes)?;
         let db = Db::create(fs, &directory.db(), options.cache_bytes)?;
-        failpoint!(Creating, |error| Err(Refusal::Failure(error)));
+        failpoint!(Creating, |error| Err(error));
         directory.complete()?;
         (wal, db)
     } else {
-        failpoint!(OpenWal, |error| Err(Refusal::Failure(error)));
+        failpoint!(OpenWal, |error| Err(error));
         let mut wal =
-            open_wal(&directory, fs, options.segment_bytes).map_err(|error| wal_refusal(&directory, fs, error))?;
+            open_wal(&directory, fs, options.segment_bytes).map_err(|error| wal_end::explain(fs, &directory, error))?;
         wal_end::check(fs, &directory, &mut wal)?;
-        failpoint!(OpenDb, |error| Err(Refusal::Failure(error)));
-        (wal, open_db(&directory, fs, options).map_err(|error| db_refusal(&directory, fs, error))?)
+        failpoint!(OpenDb, |error| Err(error));
+        (wal, open_db(&directory, fs, options)?)
     };
     let wal_bytes_read = wal.bytes_read();
     let damage = wal.recovery().damage.clone();
@@ -123,24 +122,6 @@ fn open_locked(
     opened.report.created = created;
     opened.report.damage = damage;
     Ok(opened)
-}
-
-/// Tells a newer format from other failures of `open_wal`. The directory is still locked, so its files are unchanged.
-fn wal_refusal(directory: &Directory, fs: &Arc<dyn FileSystem>, error: Error) -> Refusal {
-    match error {
-        Error::WalMismatch { .. } if LocalWal::has_newer_format(fs.as_ref(), &directory.wal()) => {
-            Refusal::NewerFormat(error)
-        }
-        _ => Refusal::Failure(wal_end::explain(fs, directory, error)),
-    }
-}
-
-/// The same for `open_db`.
-fn db_refusal(directory: &Directory, fs: &Arc<dyn FileSystem>, error: Error) -> Refusal {
-    match error {
-        Error::Io { .. } if db::has_newer_format(fs, &directory.db()) => Refusal::NewerFormat(error),
-        _ => Refusal::Failure(error),
-    }
 }
 
 /// Opens the directory's own log. Tolerates corruption in flushed frames; reads the position of the database file only

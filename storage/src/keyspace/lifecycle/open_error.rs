@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use crate::dir::Refusal;
 use crate::model::error::Error;
 use crate::model::error_kind::ErrorKind;
 
@@ -23,12 +22,12 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    pub(crate) fn of(refusal: Refusal) -> OpenError {
-        match refusal {
-            Refusal::Locked(error) => OpenError::Locked(error),
-            Refusal::NewerFormat(error) => OpenError::NewerFormat(error),
-            Refusal::Foreign(error) => OpenError::Foreign(error),
-            Refusal::Failure(error) => OpenError::Store(error),
+    pub(crate) fn of(error: Error) -> OpenError {
+        match error {
+            Error::Locked { .. } => OpenError::Locked(error),
+            Error::NewerFormat { .. } => OpenError::NewerFormat(error),
+            Error::ForeignDirectory { .. } => OpenError::Foreign(error),
+            _ => OpenError::Store(error),
         }
     }
 

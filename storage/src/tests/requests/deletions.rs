@@ -76,10 +76,10 @@ fn a_deletion_that_does_not_fit_is_refused_before_the_log_with_the_number_that_f
     let position = keyspace.status().applied;
 
     let refusal = keyspace.delete_range(prefix("a/")).wait().unwrap_err();
-    assert_eq!(refusal.deletable_keys(), Some(FIT));
+    assert_eq!(crate::tests::deletable_keys(&refusal), Some(FIT));
     assert!(refusal.to_string().contains("only 1000 fit"), "{refusal}");
     let with_previous = keyspace.delete_range(between(0, FIT).with_prev_kv()).wait().unwrap_err();
-    assert!(with_previous.deletable_keys().unwrap() < FIT);
+    assert!(crate::tests::deletable_keys(&with_previous).unwrap() < FIT);
     assert_eq!(keyspace.status().applied, position);
 
     assert_eq!(keyspace.delete_range(between(0, FIT)).wait().unwrap().deleted, FIT as i64);
@@ -95,7 +95,7 @@ fn long_keys_count_with_their_length() {
     }
 
     let refusal = keyspace.delete_range(prefix("a")).wait().unwrap_err();
-    assert_eq!(refusal.deletable_keys(), Some(LIMIT / (288 + 10_006)));
+    assert_eq!(crate::tests::deletable_keys(&refusal), Some(LIMIT / (288 + 10_006)));
 }
 
 #[test]
@@ -106,9 +106,9 @@ fn the_ranges_of_a_transaction_count_together_and_each_key_once() {
     let delete = |from, to| Op::DeleteRange(between(from, to));
 
     let nested = txn(vec![delete(0, 600), Op::Txn(txn(vec![delete(1000, 1600)]))]);
-    assert_eq!(keyspace.txn(nested).wait().unwrap_err().deletable_keys(), Some(FIT));
+    assert_eq!(crate::tests::deletable_keys(&keyspace.txn(nested).wait().unwrap_err()), Some(FIT));
     let extended = txn(vec![delete(500, 1001), delete(0, 600)]);
-    assert_eq!(keyspace.txn(extended).wait().unwrap_err().deletable_keys(), Some(FIT));
+    assert_eq!(crate::tests::deletable_keys(&keyspace.txn(extended).wait().unwrap_err()), Some(FIT));
 
     keyspace.txn(txn(vec![delete(300, 1000), delete(0, 900), delete(10, 20)])).wait().unwrap();
     assert_eq!(count(&keyspace, "a/"), FIT);
@@ -158,7 +158,7 @@ fn a_lease_that_does_not_fit_is_not_revoked_but_expires_in_stages() {
     let from = keyspace.revision().next();
 
     let refusal = keyspace.lease_revoke(LeaseId(1)).wait().unwrap_err();
-    assert_eq!(refusal.deletable_keys(), Some(LIMIT / LEASED_KEY_BYTES));
+    assert_eq!(crate::tests::deletable_keys(&refusal), Some(LIMIT / LEASED_KEY_BYTES));
 
     machine.clock.advance(11_000);
     for lease in [1, 2] {

@@ -177,7 +177,7 @@ fn deleting_gets_a_store_out_that_is_larger_than_all_the_free_space() {
     await_that("the store sees the full volume", &keyspace, || keyspace.put(put("a", "")).wait().is_err());
     let mut deleted = 0;
     while let Err(refusal) = keyspace.delete_range(everything()).wait() {
-        let fit = refusal.deletable_keys().unwrap_or_else(|| panic!("{refusal} after {deleted} keys"));
+        let fit = crate::tests::deletable_keys(&refusal).unwrap_or_else(|| panic!("{refusal} after {deleted} keys"));
         let range = KeyRange::from_wire(key("/"), name(deleted + fit / 2).into());
         deleted += keyspace.delete_range(DeleteRange { range, prev_kv: false }).wait().unwrap().deleted as usize;
         compact_to_the_end(&keyspace);

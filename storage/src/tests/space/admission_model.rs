@@ -133,7 +133,7 @@ impl Life {
                 Ok(_) if chunk == range => return,
                 Ok(_) => chunk = range.clone(),
                 Err(error) => {
-                    let fitting = error.deletable_keys().filter(|keys| *keys > 0 && self.was_squeezed);
+                    let fitting = crate::tests::deletable_keys(&error).filter(|keys| *keys > 0 && self.was_squeezed);
                     chunk = self.first_keys(&chunk, fitting.unwrap_or_else(|| panic!("{error} at {:?}", self.site)));
                 }
             }

@@ -1,7 +1,7 @@
 //! What the directory of a WAL tells without the WAL being opened.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::fs::{FileSystem, OpenMode};
 use crate::model::types::{Position, WalId};
@@ -25,12 +25,6 @@ impl LocalWal {
     /// The first position of the newest segment in `dir`.
     pub(crate) fn newest_stored(fs: &dyn FileSystem, dir: &Path) -> Option<Position> {
         recover::list(fs, dir).ok()?.pop().map(|(first, _)| first)
-    }
-
-    /// True if a newer release wrote one of the segments in `dir`.
-    pub(crate) fn has_newer_format(fs: &dyn FileSystem, dir: &Path) -> bool {
-        let is_newer = |(_, path): (_, PathBuf)| matches!(header_of(fs, &path), Some(HeaderSector::Newer(_)));
-        recover::list(fs, dir).is_ok_and(|files| files.into_iter().any(is_newer))
     }
 
     /// The id in the newest valid header in `dir`.

@@ -118,8 +118,8 @@ pub(super) fn open_segment(fs: &dyn FileSystem, path: &Path, first: Position, wa
         None | Some(HeaderSector::Blank) => return Ok(FoundFile::Blank),
         Some(HeaderSector::Valid(header)) => header,
         Some(HeaderSector::Newer(format)) => {
-            let reason = format!("{} has format {format}, this version reads up to {FORMAT}", path.display());
-            return Err(Error::newer_wal_format(first, &reason));
+            let obstacle = format!("it has format {format}, this version reads up to {FORMAT}");
+            return Err(Error::NewerFormat { doing: format!("open {}", path.display()), obstacle });
         }
         Some(HeaderSector::Corrupt(reason)) => return Ok(FoundFile::Corrupt(reason)),
     };

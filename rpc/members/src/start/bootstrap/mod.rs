@@ -11,7 +11,7 @@ use cluster::RaftStore;
 use cluster::guards::defect::{Defect, keep_outvoted, open_log};
 use cluster::start::{LogState, LogStep};
 use storage::fs::RealFs;
-use storage::wal::{LocalWal, Log};
+use storage::wal::{LocalWal, Wal};
 use storage::{Error, MemberDirectory};
 use tracing::warn;
 

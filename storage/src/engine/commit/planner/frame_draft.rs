@@ -171,7 +171,7 @@ impl FrameDraft {
             DeletionCost::Fits(bytes) => bytes,
             // The next frame counts it again. The earlier deletions may have removed some of its keys by then.
             DeletionCost::Exceeds { .. } if self.deletion_bytes > 0 => return Ok(false),
-            DeletionCost::Exceeds { keys } => return Err(Error::deletion_too_large(keys)),
+            DeletionCost::Exceeds { keys } => return Err(Error::DeletionTooLarge { fitting_keys: keys }),
         };
         let kept_bytes = store.kept_bytes(&queued.command)?;
 
