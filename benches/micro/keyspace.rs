@@ -226,7 +226,7 @@ fn watches(criterion: &mut Criterion) {
 
 /// Streams with so many watches of everything in all.
 fn watch_all(keyspace: &Keyspace, watches: usize) -> Result<Vec<WatchStream>, Error> {
-    let streams: Vec<_> = (0..STREAMS).map(|_| keyspace.watch_stream()).collect();
+    let streams: Vec<_> = (0..STREAMS).map(|_| keyspace.server().watch_stream()).collect();
     for stream in &streams {
         for _ in 0..watches / STREAMS {
             stream.create(WatchSpec::new(KeyRange::all()));

@@ -147,7 +147,7 @@ impl RecordLog {
         if reserve == Reserve::Kept {
             self.make_space(frame.len()).inspect_err(|_| self.refused_bytes = frame.len())?;
         }
-        let append = if frame.len() > MAX_FRAME_LEN { Log::append_large } else { Log::append };
+        let append = if frame.len() > MAX_FRAME_LEN { Wal::append_large } else { Wal::append };
         let position = append(&mut self.log, &mut frame, self.digest).map_err(plain_error)?;
         self.digest = self.digest.chain(frame.bytes());
         let contents = offsets.into_iter().map(|offset| Some(self.log.last_appended()?.inner(offset?))).collect();

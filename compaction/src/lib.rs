@@ -13,7 +13,7 @@
 //! | [`Retention`], [`Progress`] | the revision for `Keyspace::compact`; `Progress` records the results |
 //! | [`Fullness`], [`SparedRevisions`] | whether a store is nearly full, and which revisions are too young to compact |
 //! | [`Shrinking`] | when to call `Keyspace::defragment` or `flush` |
-//! | [`Scrubbing`] | when and how fast to call `Keyspace::scrub_step`, which looks for corruption |
+//! | [`Scrubbing`] | when and how fast to call `scrub_step`, which looks for corruption |
 //!
 //! `storage` also uses two hidden modules: `history` decides which kept history to drop, and `space` how to free space
 //! for a waiting put.

@@ -40,10 +40,10 @@ fn a_failure_of_a_store_with_threads_replays_from_its_file() {
     // It acknowledges a put that is only queued.
     let workload = |disk: &SimFs| -> Verdict {
         let keyspace = builder_on(disk).open()?;
-        keyspace.hold(true);
+        keyspace.hooks().hold(true);
         let queued = keyspace.put(Put::new("a", "1")?);
         disk.mark(1);
-        keyspace.hold(false);
+        keyspace.hooks().hold(false);
         Ok(queued.wait().map(drop)?)
     };
     let check = |disk: &SimFs, marks: &[u64]| -> Verdict {

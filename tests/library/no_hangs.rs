@@ -57,9 +57,9 @@ async fn updates_of_one_key_commit_in_the_order_in_which_they_came() {
         }
     };
 
-    keyspace.hold(true);
+    keyspace.hooks().hold(true);
     let ((), second, third, ()) =
-        tokio::join!(biased; busy, append(b'b'), append(b'c'), async { keyspace.hold(false) });
+        tokio::join!(biased; busy, append(b'b'), append(b'c'), async { keyspace.hooks().hold(false) });
     assert!(second.is_ok() && third.is_ok());
     assert_eq!(keyspace.get("text").unwrap().unwrap().value, "abcaa");
 }
@@ -152,9 +152,9 @@ fn under_a_fixed_clock_an_update_that_nobody_polls_blocks_no_other() {
     within_a_minute(|| {
         let keyspace = Keyspace::builder("/data").simulated_disk(&SimFs::new()).open().unwrap();
         let mut parked = [keyspace.update("total", plus_one), keyspace.update("total", plus_one)];
-        keyspace.hold(true);
+        keyspace.hooks().hold(true);
         assert!(!parked.iter_mut().any(poll_once));
-        keyspace.hold(false);
+        keyspace.hooks().hold(false);
 
         assert_eq!(keyspace.update("total", plus_one).wait().unwrap().kv.unwrap().value[0], 2);
     });

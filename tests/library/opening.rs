@@ -77,7 +77,7 @@ fn kept_history_stays_until_a_builder_removes_it() {
     keyspace.close().unwrap();
 
     let keeps_red = |keyspace: Keyspace| {
-        keyspace.wait_swept(blue).unwrap();
+        keyspace.maintenance().wait_swept(blue).unwrap();
         matches!(keyspace.history().get(b"colour", RevisionPair::last_of(red)), Ok(Some(_)))
     };
     assert!(keeps_red(builder_on(&disk).open().unwrap()));

@@ -29,9 +29,14 @@ impl Round {
     /// Captures the leases, users and roles of a keyspace that has just reached `end`. `ended_leases` has the TTLs that
     /// the caller has taken from the keyspace since the previous round.
     pub fn with_ended_leases(end: Point, keyspace: &Keyspace, mut ended_leases: LeaseTtls) -> Round {
-        let leases = keyspace.lease_ttls();
-        ended_leases.append(&mut keyspace.take_ended_lease_ttls());
-        Round { end, leases: Arc::new(leases), ended_leases: Arc::new(ended_leases), access: keyspace.access() }
+        let leases = keyspace.server().lease_ttls();
+        ended_leases.append(&mut keyspace.server().take_ended_lease_ttls());
+        Round {
+            end,
+            leases: Arc::new(leases),
+            ended_leases: Arc::new(ended_leases),
+            access: keyspace.server().access(),
+        }
     }
 
     /// A round that ends at `end`, just before this one, and has the users and roles from before their change.

@@ -45,9 +45,9 @@ impl FullSnapshotUpload {
         timeline: &TimelineKey,
         earliest_ms: u64,
     ) -> Result<FullSnapshotUpload, storage::Error> {
-        let pin = keyspace.hold_changes();
+        let pin = keyspace.server().hold_changes();
         let snapshot = keyspace.snapshot();
-        let end = Point { revision: snapshot.revision(), time_ms: keyspace.wall_ms().max(earliest_ms) };
+        let end = Point { revision: snapshot.revision(), time_ms: keyspace.server().wall_ms().max(earliest_ms) };
         let tag = stored_tag(timeline, &pin, end.revision)?;
         Ok(FullSnapshotUpload {
             timeline: timeline.clone(),

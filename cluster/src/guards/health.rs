@@ -65,9 +65,9 @@ pub struct MemberHealth {
 impl MemberHealth {
     /// Reads a running member. It never waits for the Raft thread or the committer.
     pub fn of(keyspace: &Keyspace, handle: &ClusterHandle, stall: Option<Stall>, is_callable: bool) -> MemberHealth {
-        let free_space = if handle.is_out_of_room() || keyspace.lacks_room_to_follow() {
+        let free_space = if handle.is_out_of_room() || keyspace.replica().lacks_room_to_follow() {
             FreeSpace::None
-        } else if keyspace.is_volume_short() {
+        } else if keyspace.maintenance().is_volume_short() {
             FreeSpace::Short
         } else {
             FreeSpace::Enough
@@ -245,7 +245,7 @@ impl HealthTable<'_> {
     /// The members with a NOSPACE alarm, for `alarms`. With `are_sticky`, only an operator clears any.
     pub fn alarms_of(keyspace: &Keyspace, are_sticky: bool) -> BTreeMap<MemberId, bool> {
         let alarms = keyspace.status().alarms.into_iter().filter(|alarm| alarm.kind == AlarmKind::NoSpace);
-        alarms.map(|alarm| (alarm.member, are_sticky || keyspace.is_alarm_asked_for(alarm))).collect()
+        alarms.map(|alarm| (alarm.member, are_sticky || keyspace.replica().is_alarm_asked_for(alarm))).collect()
     }
 
     /// True if every other voter serves. This member may lack space, because of the very files that it would delete.

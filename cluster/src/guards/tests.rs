@@ -332,13 +332,13 @@ fn a_reluctant_leader_gives_way_only_to_a_willing_voter_that_serves() {
 fn the_diverged_files_of_an_earlier_log_do_not_pass_for_a_copy() {
     let (disk, dir) = (SimFs::new(), Path::new("/data"));
     disk.create_dir(&Entry::Raft.path(dir)).unwrap();
-    let file = disk.open(&Entry::Base.path(dir), OpenMode::CreateNew).unwrap();
+    let file = disk.open(&Entry::Db.path(dir), OpenMode::CreateNew).unwrap();
     let last = LogPoint { index: 9, term: 3, table: table() };
 
     for (log, content) in [(1, b"old"), (2, b"new"), (2, b"new")] {
         file.write_at(0, content).unwrap();
         let folder = keep_files(&disk, dir, WalId(log), &last).unwrap();
-        assert_eq!(disk.contents(Entry::Base.path(&folder)).unwrap(), content);
+        assert_eq!(disk.contents(Entry::Db.path(&folder)).unwrap(), content);
     }
     assert_eq!(DivergedFiles::of(&disk, dir).list().unwrap().len(), 2);
 }

@@ -82,7 +82,11 @@ impl World {
             self.write(writer, self.load.value_bytes, time_limit);
             let reader = *self.calls_rng.pick(&ALL);
             if let Some(process) = self.machines[reader].member() {
-                self.call(reader, time_limit, Request::Read(self.ledger.min_revision, process.keyspace.caught_up()));
+                self.call(
+                    reader,
+                    time_limit,
+                    Request::Read(self.ledger.min_revision, process.keyspace.replica().caught_up()),
+                );
             }
         }
         if self.keeps_lease && self.time.now().subsec_millis() == 0 {

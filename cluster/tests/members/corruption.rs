@@ -17,7 +17,7 @@ use crate::world::{ALL, World, others};
 const RANDOM_BYTES: usize = 64;
 
 fn database_file() -> PathBuf {
-    Entry::Base.path(data_dir())
+    Entry::Db.path(data_dir())
 }
 
 /// Flips a bit wherever the database file has these bytes.

@@ -33,7 +33,7 @@ pub(crate) struct Duties {
 impl Duties {
     pub(crate) fn new(keyspace: &Keyspace) -> Duties {
         Duties {
-            arrival: Some(keyspace.caught_up()),
+            arrival: Some(keyspace.replica().caught_up()),
             has_had_leader: false,
             has_met_corruption: false,
             leave_granted: None,
@@ -167,16 +167,16 @@ impl World {
             let Process { keyspace, handle, .. } = self.process(nth);
             match action {
                 HealthAction::SetStall(stall) => self.duties(nth).stall = stall,
-                HealthAction::SetVolumeNeeded(is_needed) => keyspace.set_volume_needed(is_needed),
+                HealthAction::SetVolumeNeeded(is_needed) => keyspace.replica().set_volume_needed(is_needed),
                 HealthAction::ShedLog => handle.shed_log(),
                 HealthAction::StepDown => drop(at_once(handle.hand_over(None))),
                 HealthAction::StepDownTo(to) | HealthAction::TransferTo(to) | HealthAction::GiveWayTo(to) => {
                     at_once(handle.hand_over(Some(to)));
                 }
                 HealthAction::ClearAlarm(member) => {
-                    at_once(keyspace.set_alarm(Alarm { member, kind: AlarmKind::NoSpace }, false));
+                    at_once(keyspace.server().set_alarm(Alarm { member, kind: AlarmKind::NoSpace }, false));
                 }
-                HealthAction::ClearShortage(member) => drop(at_once(keyspace.clear_shortage_of(member))),
+                HealthAction::ClearShortage(member) => drop(at_once(keyspace.replica().clear_shortage_of(member))),
             }
         }
     }
@@ -210,11 +210,11 @@ impl World {
         let machine = &self.machines[nth];
         let Some(process) = machine.member().filter(|_| ALL.contains(&nth)) else { return };
         let position = process.keyspace.status().applied;
-        let own = process.keyspace.fingerprint(position);
+        let own = process.keyspace.replica().fingerprint(position);
 
         let differs = |other: usize| {
             let other = &self.machines[other];
-            let theirs = other.member().and_then(|process| process.keyspace.fingerprint(position));
+            let theirs = other.member().and_then(|process| process.keyspace.replica().fingerprint(position));
             let differs = theirs.is_some() && theirs != own;
             let is_excused = [machine, other].iter().any(|machine| machine.condition == Condition::Odd);
             assert!(is_excused || !differs, "members {} and {} differ at {position}", machine.id.0, other.id.0);

@@ -85,7 +85,7 @@ impl Process {
 
     pub(crate) fn tick(&self) {
         at_once(self.handle.tick());
-        self.keyspace.poke();
+        self.keyspace.hooks().poke();
     }
 
     pub(crate) fn refusal_of(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {

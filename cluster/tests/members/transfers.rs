@@ -23,7 +23,7 @@ pub(crate) struct Snapshot {
 impl Snapshot {
     fn read(keyspace: &Keyspace, store: &RaftStore) -> Option<Snapshot> {
         let terms = TermEnds::of(store);
-        let chunks = keyspace.state_pieces(store.committed()).ok()?;
+        let chunks = keyspace.replica().state_pieces(store.committed()).ok()?;
         let point = store.point_at(chunks.position())?;
         Some(Snapshot { point, terms, chunks: chunks.collect::<Result<_, _>>().ok()? })
     }

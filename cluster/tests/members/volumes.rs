@@ -86,7 +86,7 @@ impl World {
         let put = self.write(nth, 0, REQUEST_TIMEOUT).unwrap();
         self.run_until("a put is refused", RECOVERY, |world| (world.ledger.told(put) == Told::Refused).then_some(()));
 
-        self.answer_to("a read", self.process(nth).keyspace.caught_up()).unwrap();
+        self.answer_to("a read", self.process(nth).keyspace.replica().caught_up()).unwrap();
         let deletion = self.answer_to("a deletion", self.process(nth).keyspace.delete(doomed_key(nth)));
         assert_eq!(deletion.map(|reply| reply.deleted), Ok(1), "keys deleted without free space");
     }

@@ -167,7 +167,7 @@ impl World {
         let begun = Instant::now();
         let is_flushing = |machine: &Machine| {
             let with_space = machine.process().filter(|_| machine.condition != Condition::Full);
-            with_space.is_some_and(|process| process.keyspace.memtable_awaits_flush() && !process.has_ended())
+            with_space.is_some_and(|process| process.keyspace.hooks().memtable_awaits_flush() && !process.has_ended())
         };
         self.threads.await_sleep();
         while self.machines.iter().any(is_flushing) {
@@ -186,7 +186,7 @@ impl World {
         let is_outsider = matches!(machine.condition, Condition::Foreign | Condition::Leftover);
 
         while machine.observed < revision && machine.condition != Condition::Odd && !process.duties.has_met_corruption {
-            let changes = process.keyspace.stored_changes(Revision(machine.observed.0 + 1), revision, 1 << 20);
+            let changes = process.keyspace.server().stored_changes(Revision(machine.observed.0 + 1), revision, 1 << 20);
             if machine.has_corrupt_row && matches!(changes, Err(Error::Corrupt { .. })) {
                 process.duties.has_met_corruption = true;
                 break;

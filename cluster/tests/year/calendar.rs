@@ -77,7 +77,7 @@ fn come_to_rest(store: &Store) {
     for _ in 0..QUIET_TICKS {
         store.tick();
     }
-    let metrics = store.keyspace.metrics();
+    let metrics = store.keyspace.server().metrics();
     assert_eq!(metrics.active_memtable.changes + metrics.frozen_memtable.changes, 0, "a quiet store flushes");
 
     // The thread that defragments asks an idle store for this flush. It releases the WAL's spare segments, whose number

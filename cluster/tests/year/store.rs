@@ -94,7 +94,7 @@ impl Store {
         policy.skip = SKIPPED.iter().map(|prefix| Key::copy_of(prefix).unwrap()).collect();
         keyspace.keep_history(Some(policy)).unwrap();
         keyspace.compress_values(true).unwrap();
-        keyspace.barrier().unwrap();
+        keyspace.server().barrier().unwrap();
 
         let store = Store { keyspace, disk, role, clock, raft };
         store.maintain();
@@ -110,25 +110,25 @@ impl Store {
         if let Some(raft) = &self.raft {
             block_on(raft.tick());
         }
-        self.keyspace.look_after_files();
+        self.keyspace.maintenance().look_after_files();
         self.maintain();
     }
 
     /// Lets the maintenance thread work until it has no task left.
     pub(crate) fn maintain(&self) {
-        self.keyspace.rest();
-        wait_until("the maintenance ends", || self.keyspace.give_turn().is_none());
+        self.keyspace.hooks().rest();
+        wait_until("the maintenance ends", || self.keyspace.hooks().give_turn().is_none());
     }
 
     /// Waits until every overdue lease has expired. No lease may be in its last second.
     pub(crate) fn await_expiries(&self) {
         let is_living = |id| self.keyspace.lease_time_to_live(id, false).unwrap().is_some_and(|time| time.ttl > 0);
         wait_until("overdue leases expire", || {
-            self.keyspace.poke();
+            self.keyspace.hooks().poke();
             self.maintain();
             self.keyspace.leases().into_iter().all(is_living)
         });
-        self.keyspace.barrier().unwrap();
+        self.keyspace.server().barrier().unwrap();
     }
 
     pub(crate) fn compact_all(&self) {

@@ -95,7 +95,7 @@ impl Admission for Authenticator {
 impl Authenticator {
     fn authorize(&self, request: &mut Request<Body>) -> Judged<()> {
         let rule = rule(request.uri().path()).ok_or(AccessError::Denied)?;
-        let access = self.keyspace.access();
+        let access = self.keyspace.server().access();
         if rule == CallerRule::EachMessage {
             let credentials = Credentials::sent_with(request);
             if access.is_enabled()

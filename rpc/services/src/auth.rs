@@ -42,7 +42,7 @@ impl AuthService {
 impl Auth for AuthService {
     async fn auth_status(&self, request: Request<pb::AuthStatusRequest>) -> Answered<pb::AuthStatusResponse> {
         self.context.begin(request).await?;
-        let access = self.context.keyspace.access();
+        let access = self.context.keyspace.server().access();
         let header = self.context.header_now();
         Ok(Response::new(pb::AuthStatusResponse {
             header,
@@ -54,7 +54,7 @@ impl Auth for AuthService {
     async fn authenticate(&self, request: Request<pb::AuthenticateRequest>) -> Answered<pb::AuthenticateResponse> {
         let host = request.extensions().get().map(|ClientAddress(address)| address.ip());
         let (call, pb::AuthenticateRequest { name, password }) = self.context.begin(request).await?;
-        let access = self.context.keyspace.access();
+        let access = self.context.keyspace.server().access();
         let config = &self.context.config;
         if !access.is_enabled() {
             // Clients with a user in their configuration go on without one after this answer.
@@ -92,7 +92,7 @@ impl Auth for AuthService {
 
     async fn user_get(&self, request: Request<pb::AuthUserGetRequest>) -> Answered<pb::AuthUserGetResponse> {
         let (call, pb::AuthUserGetRequest { name }) = self.context.begin(request).await?;
-        let access = self.context.keyspace.access();
+        let access = self.context.keyspace.server().access();
         if call.caller().name() != name {
             access.check_root(call.caller()).map_err(status::refused)?;
         }
@@ -102,7 +102,7 @@ impl Auth for AuthService {
 
     async fn user_list(&self, request: Request<pb::AuthUserListRequest>) -> Answered<pb::AuthUserListResponse> {
         let (call, _) = self.context.begin(request).await?;
-        let access = self.context.keyspace.access();
+        let access = self.context.keyspace.server().access();
         access.check_root(call.caller()).map_err(status::refused)?;
         let users = access.users().map(|(name, _)| name.to_owned()).collect();
         Ok(Response::new(pb::AuthUserListResponse { header: self.context.header_now(), users }))
@@ -110,7 +110,7 @@ impl Auth for AuthService {
 
     async fn role_list(&self, request: Request<pb::AuthRoleListRequest>) -> Answered<pb::AuthRoleListResponse> {
         let (call, _) = self.context.begin(request).await?;
-        let access = self.context.keyspace.access();
+        let access = self.context.keyspace.server().access();
         access.check_root(call.caller()).map_err(status::refused)?;
         let roles = access.roles().map(|(name, _)| name.to_owned()).collect();
         Ok(Response::new(pb::AuthRoleListResponse { header: self.context.header_now(), roles }))
@@ -162,7 +162,7 @@ impl Auth for AuthService {
 
     async fn role_get(&self, request: Request<pb::AuthRoleGetRequest>) -> Answered<pb::AuthRoleGetResponse> {
         let (call, pb::AuthRoleGetRequest { role: name }) = self.context.begin(request).await?;
-        let access = self.context.keyspace.access();
+        let access = self.context.keyspace.server().access();
         if !access.user(call.caller().name()).is_ok_and(|user| user.roles.contains(&name)) {
             access.check_root(call.caller()).map_err(status::refused)?;
         }

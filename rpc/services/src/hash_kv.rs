@@ -70,7 +70,7 @@ fn hash_history(
     let mut deleted = HashSet::new();
     let mut from = Revision::FIRST;
     while from <= revision {
-        let changes = keyspace.stored_changes(from, revision, CHUNK_BYTES)?;
+        let changes = keyspace.server().stored_changes(from, revision, CHUNK_BYTES)?;
         let Some(last) = changes.last() else { break };
         from = last.at.main.next();
         for change in &changes {
@@ -98,7 +98,7 @@ fn survives(keyspace: &Keyspace, change: &Change, revision: Revision) -> Result<
     if change.is_tombstone() {
         return Ok(false);
     }
-    Ok(keyspace.stored_version(&change.key, revision)? == Some(change.at))
+    Ok(keyspace.server().stored_version(&change.key, revision)? == Some(change.at))
 }
 
 /// Adds a record as etcd stores it: its revision, marked if it is a deletion, and the encoded key.

@@ -116,7 +116,7 @@ impl KvService {
         let wait = self.context.read_blocking(move |context, _| {
             // The thread owns the permit, because it keeps waiting if the client disconnects.
             let _permit = permit;
-            match context.keyspace.wait_swept(revision) {
+            match context.keyspace.maintenance().wait_swept(revision) {
                 Err(Error::NoSpace) => warn!(%revision, "no room to remove what was compacted yet"),
                 swept => swept?,
             }

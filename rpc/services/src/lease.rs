@@ -119,7 +119,7 @@ impl Lease for LeaseService {
         let _reservation = call.reserve_reply().await;
         let header = self.context.header_now();
         let mut leases = self.context.keyspace.leases();
-        if !self.context.keyspace.keeps_time() {
+        if !self.context.keyspace.replica().keeps_time() {
             // Only the leader knows the order of expiry.
             leases.sort_unstable();
         }
@@ -138,17 +138,18 @@ async fn renew(
 ) -> Result<pb::LeaseKeepAliveResponse, Status> {
     // Take the header first: its revision may be older than the renewal, but never newer.
     let header = context.header_now();
-    let caller = || credentials.caller(&context.config.tokens, &context.keyspace.access()).ok();
+    let caller = || credentials.caller(&context.config.tokens, &context.keyspace.server().access()).ok();
     let ttl = context.config.node.renew_as(caller, LeaseId(id), catch_up_and_renew(context, credentials, id)).await?;
     Ok(pb::LeaseKeepAliveResponse { header, id, ttl })
 }
 
 async fn catch_up_and_renew(context: &Arc<Context>, credentials: &Credentials, id: i64) -> Result<i64, Status> {
     context.barrier().await?;
-    let access = context.keyspace.access();
+    let access = context.keyspace.server().access();
     if access.is_enabled() {
         let caller = credentials.caller(&context.config.tokens, &access).map_err(status::refused)?;
-        let check = move |context: &Context| context.keyspace.on_behalf_of(caller).check_keep_alive(LeaseId(id));
+        let check =
+            move |context: &Context| context.keyspace.server().on_behalf_of(caller).check_keep_alive(LeaseId(id));
         context.read_short(check).await?.map_err(status::refused)?;
     }
     Ok(context.config.node.renew(LeaseId(id), context.errors()).await?.unwrap_or(0))

@@ -186,7 +186,7 @@ impl Maintenance for MaintenanceService {
         leases.sort_unstable();
         let alarms = keyspace.status().alarms.into_iter().map(|alarm| alarm.kind as i64);
         // The revision of users and roles counts their changes.
-        let access = keyspace.access();
+        let access = keyspace.server().access();
         let numbers =
             leases.iter().map(|id| id.0).chain(alarms).chain([signed(access.revision()), access.is_enabled().into()]);
         let hash = numbers.fold(keys.hash, |hash, number| crc32c::crc32c_append(hash, &number.to_be_bytes()));

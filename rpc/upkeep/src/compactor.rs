@@ -17,8 +17,8 @@ const REPORTS_MAX: usize = 1024;
 /// Starts the upkeep, which ends with the keyspace. `progress` always has the last results of the retention.
 pub fn start(keyspace: &Keyspace, settings: UpkeepSettings, metrics: Arc<Metrics>, progress: watch::Sender<Progress>) {
     let (sender, mut reports) = mpsc::channel(REPORTS_MAX);
-    if let Err(error) = keyspace.start_upkeep(settings, move |event| drop(sender.try_send(event))) {
-        keyspace.expect_compaction(false);
+    if let Err(error) = keyspace.maintenance().start_upkeep(settings, move |event| drop(sender.try_send(event))) {
+        keyspace.maintenance().expect_compaction(false);
         return error!(%error, "nothing is compacted or defragmented automatically");
     }
 

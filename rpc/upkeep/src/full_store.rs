@@ -65,8 +65,8 @@ struct Fullness {
 impl Fullness {
     /// `is_asked` means that a write was refused here. Another member's alarm may have done that, which `refused` omits.
     async fn check(&mut self, keyspace: &Keyspace, early: EarlyCompaction, metrics: &Metrics, is_asked: bool) {
-        let space = keyspace.space_use();
-        let refused = keyspace.take_refused_puts();
+        let space = keyspace.maintenance().space_use();
+        let refused = keyspace.maintenance().take_refused_puts();
         if refused.is_none() && !is_nearly_full(&space) {
             *self = Fullness::default();
             return metrics.space.set_full_store(None);
@@ -141,7 +141,7 @@ fn is_nearly_full(space: &SpaceUse) -> bool {
 /// True while a compaction has yet to take effect: the sweep lags, or kept history has the space that puts wait for.
 fn is_freeing(keyspace: &Keyspace, refused: Option<RefusedPuts>) -> bool {
     let status = keyspace.status();
-    let space = keyspace.space_use();
+    let space = keyspace.maintenance().space_use();
     let is_in_the_way =
         |refused: RefusedPuts| space.history_bytes >= refused.excess_bytes.max(space.limit.bytes / REVISIONS_SHARE);
     status.swept < status.compacted || refused.is_some_and(is_in_the_way)
@@ -169,7 +169,7 @@ async fn find_cause(keyspace: &Keyspace, space: &SpaceUse, refused: Option<Refus
         return Ok(FullCause::Revisions);
     }
 
-    let (foreign, total) = keyspace.foreign_bytes();
+    let (foreign, total) = keyspace.maintenance().foreign_bytes();
     if space.limit.by_volume && foreign > total / OTHERS_SHARE {
         return Ok(FullCause::OtherFiles(foreign, total));
     }
@@ -177,7 +177,7 @@ async fn find_cause(keyspace: &Keyspace, space: &SpaceUse, refused: Option<Refus
     let mut walk = PrefixWalk::default();
     let mut rest = Some(KeyRange::all());
     while let Some(range) = rest.take() {
-        let sizes = run_paced(keyspace, move |keyspace| keyspace.key_sizes(&range)).await?;
+        let sizes = run_paced(keyspace, move |keyspace| keyspace.server().key_sizes(&range)).await?;
         for (key, bytes) in sizes.keys.iter().filter_map(|(key, size)| Some((key, size.live_bytes?))) {
             walk.add(key, bytes);
         }
@@ -192,7 +192,8 @@ async fn revisions_take(keyspace: &Keyspace, compacted: Revision, bytes: u64) ->
     let mut behind = compacted;
     let mut counted = 0;
     while counted <= bytes {
-        let (more, reached) = run_paced(keyspace, move |keyspace| keyspace.bytes_replaced(behind, upto)).await?;
+        let (more, reached) =
+            run_paced(keyspace, move |keyspace| keyspace.maintenance().bytes_replaced(behind, upto)).await?;
         if reached == behind {
             return Ok(false);
         }

@@ -41,7 +41,7 @@ pub async fn run(
         if metrics.space.take_defragmentation() {
             kept_history.record_defragmentation(Instant::now());
         }
-        kept_history.log_if_due(keyspace.status().compacted, &keyspace.space_use(), Instant::now());
+        kept_history.log_if_due(keyspace.status().compacted, &keyspace.maintenance().space_use(), Instant::now());
         for report in keyspace.server().take_file_reports() {
             error!("{report}. Find the program that changes files in the data directory");
         }
@@ -55,15 +55,19 @@ pub async fn run(
         doubted_clock = doubts_clock;
         keyspace.server().take_clock_correction().iter().for_each(log_clock_correction);
         if poll == 0 || stopped {
-            keyspace.take_history_losses().iter().for_each(|loss| metrics.space.record_history_loss(loss));
-            keyspace.take_slow_writes().iter().for_each(log_slow_writes);
-            let now = keyspace.metrics().wal_sync;
+            keyspace
+                .maintenance()
+                .take_history_losses()
+                .iter()
+                .for_each(|loss| metrics.space.record_history_loss(loss));
+            keyspace.maintenance().take_slow_writes().iter().for_each(log_slow_writes);
+            let now = keyspace.server().metrics().wal_sync;
             if let Some(above_seconds) = slowest_since(&before, &now).filter(|bound| *bound >= SLOW_SYNC_SECONDS) {
                 warn!(above_seconds, "slow sync of the log: all writes waited for the disk");
             }
             before = now;
 
-            let waited = keyspace.flush_wait_time() - waited_before;
+            let waited = keyspace.maintenance().flush_wait_time() - waited_before;
             waited_before += waited;
             if waited >= SLOW_FLUSH_WAIT {
                 warn!(

@@ -40,7 +40,7 @@ async fn scrub(keyspace: &Keyspace, metrics: &Metrics, stop: &mut watch::Receive
     let mut corrupt = 0_usize;
     loop {
         let step_begun = Instant::now();
-        let step: ScrubStep = keyspace.scrub_step(Scrubbing::STEP_BYTES).await?;
+        let step: ScrubStep = keyspace.maintenance().scrub_step(Scrubbing::STEP_BYTES).await?;
         for error in &step.damage {
             warn!(%error, "the scrub met damage; nobody is answered wrongly because of it; {AFTER_CORRUPTION_WHILE_RUNNING}");
         }

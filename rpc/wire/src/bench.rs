@@ -10,9 +10,9 @@ pub fn event(event: &Event) -> Bytes {
     convert::event(event)
 }
 
-/// Appends the encoded keys and values of a range to `out`. Errors: as `Keyspace::list`.
+/// Appends the encoded keys and values of a range to `out`. Errors: as `list`.
 pub fn range(keyspace: &Keyspace, request: &RangeRequest, out: &mut Vec<u8>) -> Result<(), Error> {
-    let mut listing = keyspace.list(request)?;
+    let mut listing = keyspace.server().list(request)?;
     out.reserve(convert::entries_len(&listing));
     while listing.entries().len() > 0 {
         convert::take_entries(keyspace, &mut listing, usize::MAX, out)?;

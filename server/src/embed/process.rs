@@ -231,7 +231,7 @@ async fn serve(
 
     let outcome = tokio::select! {
         biased;
-        () = panics.panicked() => Err(keyspace.fail_after_panic()),
+        () = panics.panicked() => Err(keyspace.maintenance().fail_after_panic()),
         outcome = until_the_end => outcome,
     };
     if let Err(error) = &outcome {

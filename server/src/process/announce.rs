@@ -73,7 +73,7 @@ pub(crate) fn opened(settings: &Settings, keyspace: &Keyspace) {
     for error in &status.opened.damage {
         warn!(%error, "the log is damaged where it is not needed any more: the database file has what was there");
     }
-    if settings.retention == Policy::KeepAll && keyspace.has_apiserver_compactor() == Ok(false) {
+    if settings.retention == Policy::KeepAll && keyspace.maintenance().has_apiserver_compactor() == Ok(false) {
         info!(
             "old revisions stay until a client compacts, as an apiserver or `sternpost compact` does; or set --auto-compaction-retention=1h"
         );

@@ -20,7 +20,7 @@ impl Logins for UserLogins {
         let credentials = Credentials::sent_with(request);
         let UserLogins { keyspace, tokens } = self.clone();
         Box::new(move || {
-            let access = keyspace.access();
+            let access = keyspace.server().access();
             !access.is_enabled()
                 || credentials.caller(&tokens, &access).and_then(|caller| access.check_named(&caller)).is_ok()
         })

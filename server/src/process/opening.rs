@@ -55,7 +55,7 @@ pub(crate) async fn open(
         let node = Start::new(opening, flags, &adoption, backup).run(row)?;
         node.keyspace().server().set_compaction_rule(compaction_rule);
         if memtable_follows_data {
-            node.keyspace().size_memtable_by_data();
+            node.keyspace().maintenance().size_memtable_by_data();
         }
         for stored in [node.keyspace().compress_values(compresses), node.keyspace().keep_history(policy)] {
             match stored {

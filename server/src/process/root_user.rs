@@ -14,14 +14,14 @@ pub(super) async fn provide(node: &Node, password: &RootPassword, passwords: Pas
     let failed = |why: &dyn std::fmt::Display| format!("cannot create the user root for ETCD_ROOT_PASSWORD: {why}");
     let root = || ROOT.to_owned();
     let keyspace = node.keyspace();
-    if keyspace.access().is_enabled() {
+    if keyspace.server().access().is_enabled() {
         return Ok(());
     }
 
     let hash = passwords.hash(password.reveal()).await.map_err(|status| failed(&status.message()))?;
     let mut is_password_stored = false;
     loop {
-        let access = keyspace.access();
+        let access = keyspace.server().access();
         if access.is_enabled() {
             info!("authentication is on, and root has the password of ETCD_ROOT_PASSWORD");
             return Ok(());
@@ -37,7 +37,7 @@ pub(super) async fn provide(node: &Node, password: &RootPassword, passwords: Pas
             Ok(_) => AccessChange::Enable,
         };
         let stores_password = matches!(change, AccessChange::AddUser(..) | AccessChange::SetPassword(..));
-        match node.in_time(keyspace.on_behalf_of(Caller::Nobody).change_access(change)).await {
+        match node.in_time(keyspace.server().on_behalf_of(Caller::Nobody).change_access(change)).await {
             Ok(Ok(_)) => is_password_stored |= stores_password,
             // A refusal means that another member was faster.
             Ok(Err(_)) => {}

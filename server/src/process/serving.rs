@@ -88,7 +88,7 @@ impl WiredNode {
         compactor::start(keyspace, upkeep, Arc::clone(&state.metrics), retention);
         tokio::spawn(full_store::run(keyspace.clone(), upkeep.early, Arc::clone(&state.metrics), stop.subscribe()));
         tokio::spawn(corruption::run(keyspace.clone(), Arc::clone(state), stop.subscribe()));
-        read_ahead::start(storage::dir::Entry::Base.path(&settings.store_dir()), stop.subscribe());
+        read_ahead::start(storage::dir::Entry::Db.path(&settings.store_dir()), stop.subscribe());
         if let Some(interval) = settings.scrub_interval {
             tokio::spawn(scrub::run(keyspace.clone(), interval, Arc::clone(&state.metrics), stop.subscribe()));
         }

@@ -58,7 +58,7 @@ pub(crate) struct Api {
 pub(crate) fn api(node: &Node, settings: &Settings, state: &Arc<ServerState>, stop: watch::Receiver<bool>) -> Api {
     let keyspace = node.keyspace();
     // A request may take a third more in the log than on the wire.
-    keyspace.allow_commands_up_to(settings.max_request_bytes / 3 * 4);
+    keyspace.server().allow_commands_up_to(settings.max_request_bytes / 3 * 4);
     let tokens = Arc::clone(node.tokens());
     let logins = Arc::new(UserLogins { keyspace: keyspace.clone(), tokens: Arc::clone(&tokens) });
     let config = ServiceConfig {

@@ -7,6 +7,7 @@
 use std::fmt;
 
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::ServerHandle;
 use crate::keyspace::pending::Pending;
 use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
 use crate::model::error::Error;
@@ -86,29 +87,6 @@ impl<T> fmt::Debug for Committed<T> {
 }
 
 impl Keyspace {
-    /// Like `put`, but leaves reading the previous version to the caller.
-    #[doc(hidden)]
-    pub fn commit_put(&self, put: Put) -> Pending<Committed<PutReply>> {
-        self.commit(Command::Put(put), usize::MAX, pick_put)
-    }
-
-    /// Like `delete_range`, but leaves reading the previous versions to the caller.
-    #[doc(hidden)]
-    pub fn commit_delete_range(&self, delete: DeleteRange) -> Pending<Committed<DeleteRangeReply>> {
-        self.commit(Command::DeleteRange(delete), usize::MAX, pick_deleted)
-    }
-
-    /// Like `txn`, but leaves reading ranges and previous versions to the caller. The conditions may read `effort_max`
-    /// keys; each 4096 bytes of a compared value count as one more key. Errors: those of `txn`; `TooManyOps` above that
-    /// limit, with nothing applied.
-    #[doc(hidden)]
-    pub fn commit_txn(&self, txn: Txn, effort_max: usize) -> Pending<Committed<TxnReply>> {
-        match check(&txn) {
-            Ok(()) => self.commit(Command::Txn(txn, None), effort_max, pick_txn),
-            Err(error) => Pending::new(std::future::ready(Err(error))),
-        }
-    }
-
     fn commit<T: Send + 'static>(
         &self,
         command: Command,
@@ -117,6 +95,28 @@ impl Keyspace {
     ) -> Pending<Committed<T>> {
         match self.submit(command, effort_max) {
             Ok(receiver) => Pending::new(async move { Committed::new(receiver.await, pick) }),
+            Err(error) => Pending::new(std::future::ready(Err(error))),
+        }
+    }
+}
+
+impl ServerHandle<'_> {
+    /// Like `put`, but leaves reading the previous version to the caller.
+    pub fn commit_put(self, put: Put) -> Pending<Committed<PutReply>> {
+        self.0.commit(Command::Put(put), usize::MAX, pick_put)
+    }
+
+    /// Like `delete_range`, but leaves reading the previous versions to the caller.
+    pub fn commit_delete_range(self, delete: DeleteRange) -> Pending<Committed<DeleteRangeReply>> {
+        self.0.commit(Command::DeleteRange(delete), usize::MAX, pick_deleted)
+    }
+
+    /// Like `txn`, but leaves reading ranges and previous versions to the caller. The conditions may read `effort_max`
+    /// keys; each 4096 bytes of a compared value count as one more key. Errors: those of `txn`; `TooManyOps` above that
+    /// limit, with nothing applied.
+    pub fn commit_txn(self, txn: Txn, effort_max: usize) -> Pending<Committed<TxnReply>> {
+        match check(&txn) {
+            Ok(()) => self.0.commit(Command::Txn(txn, None), effort_max, pick_txn),
             Err(error) => Pending::new(std::future::ready(Err(error))),
         }
     }

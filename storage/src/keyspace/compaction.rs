@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::MaintenanceHandle;
 use crate::keyspace::pending::Pending;
 use crate::model::error::Error;
 use crate::model::types::Revision;
@@ -43,15 +44,16 @@ impl Keyspace {
             queued.await.map_err(|_| Error::Stopped)?.await
         })
     }
+}
 
+impl MaintenanceHandle<'_> {
     /// Blocks until the sweep has deleted the compacted versions below `revision` from the database file. Kept history
     /// stays. `revision` must be compacted already. Errors: `NoSpace`; the error that ended the keyspace.
-    #[doc(hidden)]
-    pub fn wait_swept(&self, revision: Revision) -> Result<(), Error> {
+    pub fn wait_swept(self, revision: Revision) -> Result<(), Error> {
         // The sweep only visits flushed changes.
-        self.flush()?;
+        self.0.flush()?;
 
-        let shared = &self.inner.shared;
+        let shared = &self.0.inner.shared;
         shared.sweep_waiters.fetch_add(1, Ordering::Relaxed);
         let swept = shared.wait_for_db(|head| {
             let revision = revision.min(head.compacted);

@@ -10,6 +10,7 @@ use crate::engine::lease_clock::KeepAlive;
 use crate::engine::queue::Call;
 use crate::engine::watchdog::CommandLength;
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::ServerHandle;
 use crate::keyspace::pending::Pending;
 use crate::model::error::Error;
 use crate::model::reply::{LeaseGrantReply, LeaseTimeToLive};
@@ -87,7 +88,7 @@ impl Keyspace {
                         return Ok(found.then_some(ttl));
                     }
                     KeepAlive::Expiring(outcome) => {
-                        keyspace.poke();
+                        keyspace.hooks().poke();
                         let call = Call::new(shared.clock.monotonic());
                         let outcome = shared.write_timeouts.limit(&call, CommandLength::Unbounded, outcome).await?;
                         // If the lease survives, another renewal overtook the expiry, so retry.
@@ -128,54 +129,11 @@ impl Keyspace {
         let is_living = shared.lease_clock.extend(id, shared.clock.monotonic());
 
         if let Some(committed) = shared.sequencer.read_barrier().await?
-            && (!is_living || !self.keeps_time())
+            && (!is_living || !self.replica().keeps_time())
         {
             shared.applied_up_to(committed).await?;
         }
-        if self.keeps_time() { Ok(()) } else { Err(Error::OutcomeUnknown) }
-    }
-
-    /// Renews a live lease without asking the quorum, and returns its TTL.
-    ///
-    /// A new leader adds `Colleagues::lease_grace` to every lease. So this is safe only if the caller knows that no
-    /// later term began longer ago than that. Panics on a single node, and if checkpoints are enabled.
-    #[doc(hidden)]
-    pub fn renew_lease_unconfirmed(&self, id: LeaseId) -> Option<i64> {
-        let shared = &self.inner.shared;
-        let ttl = shared.lease_clock.renew_living(id, shared.clock.monotonic())?;
-        shared.meters.leases_renewed.add(1);
-        Some(ttl)
-    }
-
-    /// True if any lease exists.
-    #[doc(hidden)]
-    pub fn has_leases(&self) -> bool {
-        self.inner.shared.lease_clock.has_leases()
-    }
-
-    /// Lets leases keep their remaining TTL when this member's leadership ends. From now on, every renewal is logged.
-    ///
-    /// Call this before the first renewal. Then call [`Keyspace::checkpoint_leases`] in a loop, and wait for the
-    /// returned interval after each reply.
-    #[doc(hidden)]
-    pub fn enable_lease_checkpoints(&self) -> Duration {
-        self.inner.shared.lease_clock.log_renewals();
-        lease_checkpoints::INTERVAL
-    }
-
-    /// Logs a checkpoint if they are enabled, this member leads, and there is a lease. Errors: those of a write.
-    #[doc(hidden)]
-    pub fn checkpoint_leases(&self) -> Pending<()> {
-        let shared = &self.inner.shared;
-        let standing = shared.sequencer.agreement().map(|agreement| agreement.colleagues.standing());
-        if let Some(standing) = standing
-            && standing.leader == Some(shared.volume.member)
-            && shared.lease_clock.wants_checkpoint()
-        {
-            let checkpoint = Command::LeaseExpire(CHECKPOINT, Position(standing.term));
-            return self.send(checkpoint, |reply| done(reply).map(drop));
-        }
-        Pending::new(async { Ok(()) })
+        if self.replica().keeps_time() { Ok(()) } else { Err(Error::OutcomeUnknown) }
     }
 
     /// A positive id that nobody can guess.
@@ -186,6 +144,47 @@ impl Keyspace {
                 return LeaseId(id);
             }
         }
+    }
+}
+
+impl ServerHandle<'_> {
+    /// Renews a live lease without asking the quorum, and returns its TTL.
+    ///
+    /// A new leader adds `Colleagues::lease_grace` to every lease. So this is safe only if the caller knows that no
+    /// later term began longer ago than that. Panics on a single node, and if checkpoints are enabled.
+    pub fn renew_lease_unconfirmed(self, id: LeaseId) -> Option<i64> {
+        let shared = &self.0.inner.shared;
+        let ttl = shared.lease_clock.renew_living(id, shared.clock.monotonic())?;
+        shared.meters.leases_renewed.add(1);
+        Some(ttl)
+    }
+
+    /// True if any lease exists.
+    pub fn has_leases(self) -> bool {
+        self.0.inner.shared.lease_clock.has_leases()
+    }
+
+    /// Lets leases keep their remaining TTL when this member's leadership ends. From now on, every renewal is logged.
+    ///
+    /// Call this before the first renewal. Then call `checkpoint_leases` in a loop, and wait for the
+    /// returned interval after each reply.
+    pub fn enable_lease_checkpoints(self) -> Duration {
+        self.0.inner.shared.lease_clock.log_renewals();
+        lease_checkpoints::INTERVAL
+    }
+
+    /// Logs a checkpoint if they are enabled, this member leads, and there is a lease. Errors: those of a write.
+    pub fn checkpoint_leases(self) -> Pending<()> {
+        let shared = &self.0.inner.shared;
+        let standing = shared.sequencer.agreement().map(|agreement| agreement.colleagues.standing());
+        if let Some(standing) = standing
+            && standing.leader == Some(shared.volume.member)
+            && shared.lease_clock.wants_checkpoint()
+        {
+            let checkpoint = Command::LeaseExpire(CHECKPOINT, Position(standing.term));
+            return self.0.send(checkpoint, |reply| done(reply).map(drop));
+        }
+        Pending::new(async { Ok(()) })
     }
 }
 

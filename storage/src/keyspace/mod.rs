@@ -13,6 +13,7 @@
 //! | `watches.rs` | `watch_stream`; `crate::engine::watch` delivers its events |
 //! | `compaction.rs` | `compact`, `wait_swept` |
 //! | `leases.rs` | grant, keep-alive, revoke |
+//! | `handles.rs` | the handles for the calls that only a server or a test makes |
 //! | `pending.rs` | `Pending`, the future that every write returns |
 //! | `committed.rs` | `Committed`, a finished write whose reply still lacks its reads |
 //!
@@ -32,6 +33,7 @@ use std::thread::JoinHandle;
 use crate::dir::{Directory, Identity};
 use crate::engine::shared::Shared;
 use crate::engine::watch::hub::Hub;
+use crate::keyspace::handles::TestHooks;
 use crate::keyspace::kept_history::compaction_plan::CompactionRule;
 use crate::keyspace::kept_history::plaintext::PlaintextSearch;
 use crate::keyspace::library::key_turns::KeyTurns;
@@ -45,6 +47,7 @@ use crate::model::types::Revision;
 
 pub(crate) mod committed;
 mod compaction;
+pub(crate) mod handles;
 pub(crate) mod kept_history;
 pub(crate) mod leases;
 pub(crate) mod library;
@@ -115,13 +118,6 @@ impl Keyspace {
         self.inner.shared.published().revision
     }
 
-    /// Makes leases and timeouts read the clock again. Call it after advancing a manual clock.
-    #[doc(hidden)]
-    pub fn poke(&self) {
-        self.inner.shared.queue.poke();
-        self.inner.timers.poke();
-    }
-
     /// A handle for futures and background work, which does not keep the keyspace open.
     pub(crate) fn unowned(&self) -> Keyspace {
         Keyspace { inner: self.inner.clone(), _owner: None }
@@ -137,6 +133,14 @@ impl Keyspace {
     fn while_open<T>(&self, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
         self.check_open()?;
         read().or_else(|error| self.check_open().and(Err(error)))
+    }
+}
+
+impl TestHooks<'_> {
+    /// Makes leases and timeouts read the clock again. Call it after advancing a manual clock.
+    pub fn poke(self) {
+        self.0.inner.shared.queue.poke();
+        self.0.inner.timers.poke();
     }
 }
 

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use crate::engine::shared::{Shared, View};
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::ServerHandle;
 use crate::keyspace::server::listing::Listing;
 use crate::model::change::Change;
 use crate::model::error::Error;
@@ -25,28 +26,7 @@ use crate::mvcc::read::range_count::Question;
 impl Keyspace {
     /// Reads a range at the requested revision. Blocks on the disk. Errors: `Compacted`, `Future`.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeReply, Error> {
-        self.range_with(request, &ToTheEnd)
-    }
-
-    /// Like `range`, but asks `permit` from time to time whether it may continue. Errors: `Compacted`, `Future`, those
-    /// of `permit`.
-    #[doc(hidden)]
-    pub fn range_with(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
-        self.while_open(|| self.select(request, permit)?.into_reply(permit))
-    }
-
-    /// Reads the keys of a range; the listing fetches the values on demand. Blocks on the disk. Errors: `Compacted`,
-    /// `Future`.
-    #[doc(hidden)]
-    pub fn list(&self, request: &RangeRequest) -> Result<Listing, Error> {
-        self.list_with(request, &ToTheEnd)
-    }
-
-    /// Like `list`, but asks `permit` from time to time whether it may continue. Errors: `Compacted`, `Future`, those
-    /// of `permit`.
-    #[doc(hidden)]
-    pub fn list_with(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Listing, Error> {
-        self.while_open(|| self.select(request, permit)).map(Listing::new)
+        self.server().range_with(request, &ToTheEnd)
     }
 
     /// Selects the keys of a range, and counts the request in the metrics.
@@ -84,39 +64,6 @@ impl Keyspace {
         }
     }
 
-    /// Runs a read-only transaction (`Txn::is_read_only`) without logging it. Blocks on the disk. Errors: `Compacted`,
-    /// `Future`.
-    ///
-    /// # Panics
-    ///
-    /// If the transaction may write.
-    #[doc(hidden)]
-    pub fn read_txn(&self, txn: &Txn) -> Result<TxnReply, Error> {
-        let mut responses = Vec::new();
-        let (revision, succeeded) = self.select_txn(txn, &ToTheEnd, &mut |selected| {
-            responses.push(OpReply::Range(selected.into_reply(&ToTheEnd)?));
-            Ok(())
-        })?;
-        Ok(TxnReply { revision, succeeded, responses })
-    }
-
-    /// Like `read_txn`, but calls `each` with a listing for every range, in order. Returns the store's revision, and
-    /// whether the conditions were true. Errors: those of `read_txn`; an error of `permit` or `each` aborts the
-    /// transaction.
-    ///
-    /// # Panics
-    ///
-    /// If the transaction may write.
-    #[doc(hidden)]
-    pub fn list_txn(
-        &self,
-        txn: &Txn,
-        permit: &dyn ReadPermit,
-        each: &mut dyn FnMut(Listing) -> Result<(), Error>,
-    ) -> Result<(Revision, bool), Error> {
-        self.select_txn(txn, permit, &mut |selected| each(Listing::new(selected)))
-    }
-
     /// Evaluates the conditions, and selects the ranges of the chosen branch, all in one view.
     fn select_txn(
         &self,
@@ -144,27 +91,76 @@ impl Keyspace {
         self.inner.shared.meters.txns.add(u64::from(ranges > 1));
         Ok((view.current, succeeded))
     }
+}
+
+impl ServerHandle<'_> {
+    /// Like `range`, but asks `permit` from time to time whether it may continue. Errors: `Compacted`, `Future`, those
+    /// of `permit`.
+    pub fn range_with(self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
+        self.0.while_open(|| self.0.select(request, permit)?.into_reply(permit))
+    }
+
+    /// Reads the keys of a range; the listing fetches the values on demand. Blocks on the disk. Errors: `Compacted`,
+    /// `Future`.
+    pub fn list(self, request: &RangeRequest) -> Result<Listing, Error> {
+        self.list_with(request, &ToTheEnd)
+    }
+
+    /// Like `list`, but asks `permit` from time to time whether it may continue. Errors: `Compacted`, `Future`, those
+    /// of `permit`.
+    pub fn list_with(self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Listing, Error> {
+        self.0.while_open(|| self.0.select(request, permit)).map(Listing::new)
+    }
+
+    /// Runs a read-only transaction (`Txn::is_read_only`) without logging it. Blocks on the disk. Errors: `Compacted`,
+    /// `Future`.
+    ///
+    /// # Panics
+    ///
+    /// If the transaction may write.
+    pub fn read_txn(self, txn: &Txn) -> Result<TxnReply, Error> {
+        let mut responses = Vec::new();
+        let (revision, succeeded) = self.0.select_txn(txn, &ToTheEnd, &mut |selected| {
+            responses.push(OpReply::Range(selected.into_reply(&ToTheEnd)?));
+            Ok(())
+        })?;
+        Ok(TxnReply { revision, succeeded, responses })
+    }
+
+    /// Like `read_txn`, but calls `each` with a listing for every range, in order. Returns the store's revision, and
+    /// whether the conditions were true. Errors: those of `read_txn`; an error of `permit` or `each` aborts the
+    /// transaction.
+    ///
+    /// # Panics
+    ///
+    /// If the transaction may write.
+    pub fn list_txn(
+        self,
+        txn: &Txn,
+        permit: &dyn ReadPermit,
+        each: &mut dyn FnMut(Listing) -> Result<(), Error>,
+    ) -> Result<(Revision, bool), Error> {
+        self.0.select_txn(txn, permit, &mut |selected| each(Listing::new(selected)))
+    }
 
     /// The number of live keys. The first call blocks on the disk to count them; writes then keep the count up to date.
     /// The metrics do not count this call as a range. Errors: `Io`, `Corrupt`.
-    #[doc(hidden)]
-    pub fn count_keys(&self) -> Result<i64, Error> {
+    pub fn count_keys(self) -> Result<i64, Error> {
         let request = RangeRequest { content: Content::CountOnly, ..RangeRequest::new(KeyRange::all()) };
-        Ok(self.while_open(|| self.select_unmetered(&request, &ToTheEnd))?.count)
+        Ok(self.0.while_open(|| self.0.select_unmetered(&request, &ToTheEnd))?.count)
     }
 
     /// Waits until reads see every write that was acknowledged before this call, which makes the next read
     /// linearizable. Only a member of a cluster has to wait. Errors: the error that ended the keyspace; `Stopped` if it
     /// is closed.
-    #[doc(hidden)]
-    pub fn barrier(&self) -> Result<(), Error> {
-        if self.inner.shared.sequencer.is_shared() {
-            return self.caught_up().wait();
+    pub fn barrier(self) -> Result<(), Error> {
+        if self.0.inner.shared.sequencer.is_shared() {
+            return self.0.replica().caught_up().wait();
         }
         // A keyspace that has lost its directory still has every write, and may be their last copy. It stays readable.
-        match self.inner.shared.failure() {
-            Some(failure) if self.server().directory_loss().is_none() => Err(failure),
-            _ => self.check_open(),
+        match self.0.inner.shared.failure() {
+            Some(failure) if self.0.server().directory_loss().is_none() => Err(failure),
+            _ => self.0.check_open(),
         }
     }
 
@@ -173,16 +169,15 @@ impl Keyspace {
     ///
     /// It may include compacted versions that are not deleted yet. Blocks on the disk. Errors: `Io`, `Corrupt`,
     /// `Stopped`.
-    #[doc(hidden)]
-    pub fn stored_changes(&self, from: Revision, upto: Revision, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
-        self.while_open(|| self.inner.shared.view().sources.changes(from, upto, max_bytes))
+    pub fn stored_changes(self, from: Revision, upto: Revision, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
+        self.0.while_open(|| self.0.inner.shared.view().sources.changes(from, upto, max_bytes))
     }
 
     /// The revision pair of the newest stored change of `key` at or below `revision`. That change may be a deletion, or
     /// compacted. Blocks on the disk. Errors: `Io`, `Corrupt`, `Stopped`.
-    #[doc(hidden)]
-    pub fn stored_version(&self, key: &[u8], revision: Revision) -> Result<Option<RevisionPair>, Error> {
-        let found = self.while_open(|| self.inner.shared.view().sources.get(key, RevisionPair::last_of(revision)))?;
+    pub fn stored_version(self, key: &[u8], revision: Revision) -> Result<Option<RevisionPair>, Error> {
+        let found =
+            self.0.while_open(|| self.0.inner.shared.view().sources.get(key, RevisionPair::last_of(revision)))?;
         Ok(found.map(|found| found.revision_pair()))
     }
 }

@@ -5,12 +5,11 @@
 //! `library/single_watch.rs`, is a stream with one watch.
 
 use crate::engine::watch::WatchStream;
-use crate::keyspace::Keyspace;
+use crate::keyspace::handles::ServerHandle;
 
-impl Keyspace {
+impl ServerHandle<'_> {
     /// Opens a stream without watches. [`WatchStream::create`] adds them.
-    #[doc(hidden)]
-    pub fn watch_stream(&self) -> WatchStream {
-        WatchStream::open(&self.inner.hub, &self.inner.shared)
+    pub fn watch_stream(self) -> WatchStream {
+        WatchStream::open(&self.0.inner.hub, &self.0.inner.shared)
     }
 }

@@ -14,6 +14,7 @@ use crate::engine::queue::{Call, QueueSlot, Queued};
 use crate::engine::watchdog::CommandLength;
 use crate::keyspace::Keyspace;
 use crate::keyspace::committed::Committed;
+use crate::keyspace::handles::ServerHandle;
 use crate::keyspace::pending::Pending;
 use crate::model::error::Error;
 use crate::model::permit::ToTheEnd;
@@ -117,13 +118,14 @@ impl Keyspace {
             None => ended,
         }
     }
+}
 
+impl ServerHandle<'_> {
     /// Raises the size limit for one write to `bytes`, but not above [`LARGE_COMMAND_BYTES_MAX`]. The default limit is
     /// `COMMAND_BYTES_MAX`. A write above the default gets a frame and a segment of its own, and other writes wait for
     /// it.
-    #[doc(hidden)]
-    pub fn allow_commands_up_to(&self, bytes: usize) {
-        self.inner.command_bytes_max.fetch_max(bytes.min(LARGE_COMMAND_BYTES_MAX), Ordering::Relaxed);
+    pub fn allow_commands_up_to(self, bytes: usize) {
+        self.0.inner.command_bytes_max.fetch_max(bytes.min(LARGE_COMMAND_BYTES_MAX), Ordering::Relaxed);
     }
 }
 

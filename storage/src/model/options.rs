@@ -47,7 +47,7 @@ pub struct Options {
 pub struct Tuning {
     /// Rows that one step of the sweep visits, at least and at most.
     pub sweep_rows: RangeInclusive<usize>,
-    /// The maintenance thread works when `Keyspace::give_turn` lets it.
+    /// The maintenance thread works when `give_turn` lets it.
     pub by_turns: bool,
 }
 

@@ -151,7 +151,7 @@ fn delete(name: &str) -> DeleteRange {
 /// Every change from `from` on, through a watch.
 fn history(keyspace: &Keyspace, from: i64) -> Vec<Arc<Change>> {
     let until = keyspace.revision();
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec { start: StartAt::Revision(from), ..WatchSpec::new(KeyRange::all()) });
     let mut seen: Vec<Arc<Change>> = Vec::new();
     while from <= until.0 && seen.last().is_none_or(|last| last.at.main < until) {

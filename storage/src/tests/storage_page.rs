@@ -118,7 +118,7 @@ fn put(keyspace: &Keyspace, value: &'static str) -> String {
 
 fn compact(keyspace: &Keyspace, revision: i64) {
     keyspace.compact(revision).wait().unwrap();
-    keyspace.wait_swept(Revision(revision)).unwrap();
+    keyspace.maintenance().wait_swept(Revision(revision)).unwrap();
 }
 
 fn get_at(keyspace: &Keyspace, revision: i64) -> String {

@@ -13,7 +13,7 @@ fn in_fast_motion(machine: &Machine, keyspace: &Keyspace, work: impl FnOnce() + 
         let worker = scope.spawn(work);
         while !worker.is_finished() {
             // Time stands still for a queued compaction, which would time out otherwise.
-            keyspace.rest();
+            keyspace.hooks().rest();
             machine.clock.advance(Duration::from_millis(100));
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -129,7 +129,7 @@ fn the_file_shrinks_after_a_deletion() {
     // Sweep and copy rest in proportion to their duration, so the clock stands still for them.
     machine.pass(&keyspace, 100);
     eventually(|| keyspace.status().compacted == deleted);
-    keyspace.wait_swept(deleted).unwrap();
+    keyspace.maintenance().wait_swept(deleted).unwrap();
 
     let files = || machine.disk.list("/data".as_ref()).unwrap().len();
     let without_copy = files();
@@ -137,7 +137,7 @@ fn the_file_shrinks_after_a_deletion() {
         machine.pass(&keyspace, u64::from(files() == without_copy));
         keyspace.auto_compaction_stats().defragmentations > 0 && keyspace.status().db_bytes < full / 2
     });
-    assert_eq!(keyspace.count_keys(), Ok(301));
+    assert_eq!(keyspace.server().count_keys(), Ok(301));
 }
 
 #[test]

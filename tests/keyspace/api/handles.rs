@@ -41,11 +41,11 @@ fn a_closed_keyspace_refuses_reads() {
 
     let all = RangeRequest::new(KeyRange::all());
     let reads = [
-        keyspace.barrier().err(),
+        keyspace.server().barrier().err(),
         keyspace.get("a").err(),
-        keyspace.list(&all).err(),
-        keyspace.count_keys().err(),
-        keyspace.read_txn(&Txn::new().then(all)).err(),
+        keyspace.server().list(&all).err(),
+        keyspace.server().count_keys().err(),
+        keyspace.server().read_txn(&Txn::new().then(all)).err(),
         keyspace.lease_time_to_live(lease, false).err(),
     ];
     assert_eq!(reads, [const { Some(Error::Stopped) }; 6]);

@@ -44,7 +44,7 @@ impl Machine {
 
     fn pass(&self, keyspace: &Keyspace, seconds: u64) {
         self.clock.advance(Duration::from_secs(seconds));
-        keyspace.poke();
+        keyspace.hooks().poke();
     }
 }
 

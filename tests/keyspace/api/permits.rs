@@ -25,14 +25,14 @@ fn no_write_with_a_permit_is_refused_whatever_the_limits() {
                 task.await.unwrap().unwrap();
             }
         });
-        assert_eq!(keyspace.count_keys(), Ok(400));
+        assert_eq!(keyspace.server().count_keys(), Ok(400));
     }
 }
 
 #[test]
 fn permits_leave_room_for_other_writes_and_keep_their_own() {
     let keyspace = open_with(Options { queue_commands: 4, ..never_flushing() });
-    keyspace.hold(true);
+    keyspace.hooks().hold(true);
     let early = keyspace.reserve().wait().unwrap();
     let mut writes = Vec::from([0, 1].map(|number| keyspace.reserve().wait().unwrap().put(row(number))));
     let mut late = keyspace.reserve();

@@ -102,7 +102,7 @@ fn a_revision_that_is_not_stored_gives_one_error() {
     let newest = put(&keyspace, "a", "2");
     machine.pass(&keyspace, 31);
     keyspace.compact(newest.0).wait().unwrap();
-    keyspace.wait_swept(newest).unwrap();
+    keyspace.maintenance().wait_swept(newest).unwrap();
 
     let at = |revision: i64| keyspace.scan_prefix("").at_revision(revision).collect::<Vec<_>>();
     assert_eq!(at(2), [Err(Error::Compacted { asked: 2, compacted: 3 })]);

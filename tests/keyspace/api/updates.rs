@@ -75,8 +75,8 @@ fn a_failed_or_dropped_update_lets_the_next_one_run() {
     assert_eq!(keyspace.update("", add_one).wait(), Err(UpdateError::Store(Error::KeyNotProvided)));
     assert_eq!(keyspace.try_update("a", |_| Err::<Option<&str>, _>(7)).wait(), Err(UpdateError::Aborted(7)));
 
-    keyspace.hold(true);
+    keyspace.hooks().hold(true);
     assert!(poll_once(&mut keyspace.update("a", add_one)).is_pending());
-    keyspace.hold(false);
+    keyspace.hooks().hold(false);
     assert_eq!(keyspace.update("a", add_one).wait().unwrap().kv.unwrap().value, "2");
 }

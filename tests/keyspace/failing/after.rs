@@ -41,7 +41,7 @@ impl Life {
         self.assert_events(&keyspace, &stored);
         keyspace.verify().expect("base is sound");
         let alarm = Alarm { member: keyspace.status().member, kind: AlarmKind::NoSpace };
-        keyspace.set_alarm(alarm, false).wait().expect("an alarm can be cleared");
+        keyspace.server().set_alarm(alarm, false).wait().expect("an alarm can be cleared");
         put(&keyspace, "again", "value").expect("it takes commands");
         keyspace.close().expect("it closes");
     }
@@ -50,7 +50,7 @@ impl Life {
     fn assert_events(&self, keyspace: &Keyspace, stored: &Listed) {
         let compacted = keyspace.status().compacted.0.max(2);
         assert!(keyspace.status().compacted.0 >= self.compacted, "a compaction is lost");
-        let (stream, current) = (keyspace.watch_stream(), keyspace.revision().0);
+        let (stream, current) = (keyspace.server().watch_stream(), keyspace.revision().0);
         stream.create(WatchSpec { start: StartAt::Revision(compacted), ..WatchSpec::new(KeyRange::all()) });
         let mut events = Vec::new();
         let mut replayed: Listed = list_at(keyspace, compacted).expect("it can be read");

@@ -63,8 +63,8 @@ fn deleted_at_the_floor() -> Checked {
     keyspace.flush()?;
     let compacted = keyspace.revision();
     keyspace.compact(compacted.0).wait()?;
-    keyspace.wait_swept(compacted)?;
-    let stored = keyspace.stored_changes(compacted, compacted, 1 << 20)?;
+    keyspace.maintenance().wait_swept(compacted)?;
+    let stored = keyspace.server().stored_changes(compacted, compacted, 1 << 20)?;
     keyspace.close()?;
     if stored.len() == 1 {
         Ok(())
@@ -95,13 +95,13 @@ fn at_random(rng: &mut Rng) -> Checked {
                 let current = keyspace.revision().0;
                 compacted = rng.between(compacted.max(1), current).max(compacted);
                 if keyspace.compact(compacted).wait().is_ok() && rng.chance(50) {
-                    keyspace.wait_swept(Revision(compacted))?;
+                    keyspace.maintenance().wait_swept(Revision(compacted))?;
                 }
             }
         }
     }
     let compacted = keyspace.status().compacted;
-    keyspace.wait_swept(compacted)?;
+    keyspace.maintenance().wait_swept(compacted)?;
     nothing_is_left(&keyspace, compacted)?;
     keyspace.verify()?;
     Ok(keyspace.close()?)
@@ -112,7 +112,7 @@ fn at_random(rng: &mut Rng) -> Checked {
 fn nothing_is_left(keyspace: &Keyspace, compacted: Revision) -> Checked {
     let (mut kept, mut from) = (BTreeMap::new(), Revision(1));
     loop {
-        let changes = keyspace.stored_changes(from, compacted, 1 << 20)?;
+        let changes = keyspace.server().stored_changes(from, compacted, 1 << 20)?;
         let Some(last) = changes.last().map(|change| change.at.main) else { return Ok(()) };
         for change in &changes {
             let before: Option<&RevisionPair> = kept.get(&change.key);

@@ -151,7 +151,7 @@ impl Life {
     fn watch(&mut self) {
         let start = StartAt::Revision(self.compacted.max(2));
         let created = self.call("watch", |life| {
-            let stream = life.keyspace().watch_stream();
+            let stream = life.keyspace().server().watch_stream();
             stream.create(WatchSpec { start, prev_kv: true, ..WatchSpec::new(KeyRange::all()) });
             stream.create(WatchSpec::new(KeyRange::all()));
             Ok(stream)
@@ -238,7 +238,7 @@ impl Life {
             let alarm = Alarm { member: life.keyspace().status().member, kind: AlarmKind::NoSpace };
             loop {
                 // The alarm itself may be on its way still, and fill the queue.
-                match life.keyspace().set_alarm(alarm, false).wait() {
+                match life.keyspace().server().set_alarm(alarm, false).wait() {
                     Err(Error::TooManyRequests { .. }) => std::thread::yield_now(),
                     done => return done,
                 }
@@ -262,7 +262,7 @@ impl Life {
         }
         self.puts(5);
         let revision = storage::Revision(self.compacted);
-        self.call("sweep", |life| life.keyspace().wait_swept(revision));
+        self.call("sweep", |life| life.keyspace().maintenance().wait_swept(revision));
         self.clear_alarm();
         self.grant();
         self.snapshot();
@@ -323,13 +323,13 @@ impl Life {
         }
         // What a kill does to a keyspace that is alive is nobody's fault.
         let failure = if killed {
-            let failure = keyspace.barrier().err();
+            let failure = keyspace.server().barrier().err();
             self.disk.freeze();
             let _ = keyspace.close();
             failure
         } else {
             self.call("close", |_| keyspace.close());
-            keyspace.barrier().err().filter(|error| *error != Error::Stopped)
+            keyspace.server().barrier().err().filter(|error| *error != Error::Stopped)
         };
         if killed || failure.is_some() {
             self.disk.freeze();

@@ -52,7 +52,7 @@ fn bad_day(rng: &mut Rng) -> Checked {
 fn stored(keyspace: &Keyspace) -> Result<Vec<(Revision, String)>, Error> {
     let (mut stored, mut from) = (Vec::new(), Revision(1));
     loop {
-        let changes = keyspace.stored_changes(from, Revision(i64::MAX), 1 << 20)?;
+        let changes = keyspace.server().stored_changes(from, Revision(i64::MAX), 1 << 20)?;
         let Some(last) = changes.last() else { return Ok(stored) };
         from = last.at.main.next();
         for change in &changes {

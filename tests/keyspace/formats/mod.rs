@@ -83,7 +83,7 @@ fn at(keyspace: &Keyspace, revision: i64) -> Result<Vec<(String, String)>, Error
 
 /// Everything is there, with its history down to the compacted revision.
 fn check(keyspace: &Keyspace, stored: &Path) {
-    let access = keyspace.access();
+    let access = keyspace.server().access();
     if stored.ends_with("log3_file4_snapshot3") {
         assert_eq!((access.is_enabled(), access.revision(), access.users().count()), (true, 7, 2));
         for (name, role) in [("root", "root"), ("web", "shop")] {
@@ -241,7 +241,7 @@ fn a_directory_with_users_leases_history_and_values_in_the_log_opens_whole() {
         assert_eq!(keyspace.revision(), Revision(7));
         assert!(at(&keyspace, 7).unwrap() == expected);
 
-        let access = keyspace.access();
+        let access = keyspace.server().access();
         assert!(access.is_enabled() && access.user("web").unwrap().roles.contains("shop"));
         assert_eq!(access.role("shop").unwrap().permissions().first().unwrap().key, "colour");
 
@@ -272,8 +272,8 @@ fn a_directory_with_compressed_values_and_differences_opens_whole() {
     let squares: Vec<String> = (0..30).map(|number| (number * number).to_string()).collect();
     let common = r#"{"f:metadata":{"f:labels":{".":{},"f:app":{}}}} "#.repeat(20) + &squares.join(" ");
     let keyspace = open(&dir);
-    assert!(keyspace.bytes_saved_by_compression() > 10_000);
-    let view = keyspace.uneven_history();
+    assert!(keyspace.maintenance().bytes_saved_by_compression() > 10_000);
+    let view = keyspace.server().uneven_history();
     assert!(view.oldest_retained() == Revision(1) && (6..30).contains(&view.oldest_retained_of_all().0));
     for (key, first, kept) in [("quiet", 2, 2..=4), ("busy", 5, view.oldest_retained_of_all().0..=34)] {
         for revision in kept {

@@ -64,7 +64,8 @@ pub fn run(keyspace: &Keyspace, request: &Request) -> Result<Reply, Failure> {
         }
         Request::Txn(request) => {
             let txn = convert::txn(request)?;
-            let reply = if txn.is_read_only() { keyspace.read_txn(&txn)? } else { keyspace.txn(txn).wait()? };
+            let reply =
+                if txn.is_read_only() { keyspace.server().read_txn(&txn)? } else { keyspace.txn(txn).wait()? };
             Reply::Txn(convert::txn_reply(&reply, false))
         }
         Request::Compact(request) => Reply::Done(keyspace.compact(request.revision).wait()?.0),
@@ -171,8 +172,10 @@ impl Driver for Embedded {
 
     fn watch_open(&mut self) -> usize {
         self.opened += 1;
-        self.streams
-            .insert(self.opened, Opened { stream: self.keyspace.server().watch_stream(), ready: VecDeque::new() });
+        self.streams.insert(
+            self.opened,
+            Opened { stream: self.keyspace.server().nonblocking_watch_stream(), ready: VecDeque::new() },
+        );
         self.opened
     }
 

@@ -156,7 +156,7 @@ impl Run {
             }
             989..999 => {
                 self.clock.advance(Duration::from_millis(self.rng.below(700) as u64));
-                self.keyspace.poke();
+                self.keyspace.hooks().poke();
             }
             _ => {
                 // Refused by a keyspace that lost its disk.

@@ -18,8 +18,11 @@ impl Viewer {
     /// A stream without watches.
     pub fn new(keyspace: &Keyspace) -> Viewer {
         // The committer delivers small steps only for a server.
-        let stream =
-            if keyspace.revision().0 % 2 == 0 { keyspace.server().watch_stream() } else { keyspace.watch_stream() };
+        let stream = if keyspace.revision().0 % 2 == 0 {
+            keyspace.server().nonblocking_watch_stream()
+        } else {
+            keyspace.server().watch_stream()
+        };
         Viewer { stream, asked: VecDeque::new(), live: BTreeMap::new() }
     }
 

@@ -72,7 +72,7 @@ impl Images {
     fn file(&self, rng: &mut Rng) -> &StoredFile {
         match rng.below(3) {
             0 => rng.pick(&self.files),
-            1 => self.files.iter().find(|file| file.path == Entry::Base.path(data_dir())).unwrap(),
+            1 => self.files.iter().find(|file| file.path == Entry::Db.path(data_dir())).unwrap(),
             _ => {
                 let by_sector = self.files.iter().flat_map(|file| file.written.iter().map(move |_| file));
                 rng.pick::<&StoredFile>(&by_sector.collect::<Vec<_>>())

@@ -195,7 +195,7 @@ impl Ledger {
         let mut keys = Vec::new();
         let mut from = Revision(self.past.0 + 1);
         loop {
-            let changes = store.keyspace.stored_changes(from, Revision(self.revision), 16 << 10)?;
+            let changes = store.keyspace.server().stored_changes(from, Revision(self.revision), 16 << 10)?;
             let Some(last) = changes.last() else { return Ok(keys) };
             from = last.at.main.next();
             keys.extend(changes.iter().map(|change| change.key.clone()));

@@ -93,7 +93,7 @@ fn live(role: Role, rng: &mut Rng) -> (Vec<Files>, Vec<Ledger>) {
             ledger.write_large(&store, rng, 1);
             ledgers.push(ledger.clone());
         }
-        store.keyspace.look_after_files();
+        store.keyspace.maintenance().look_after_files();
         copies.push(files_of(&disk.restart()));
 
         for _ in 0..3 {

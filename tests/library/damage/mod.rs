@@ -104,7 +104,7 @@ fn live(role: Role, rng: &mut Rng, is_killed: bool) -> (Images, Ledger) {
             1 => {
                 // With kept history, a later revision leaves enough rows in `kept_index`.
                 let revision = if keeps_history { store.keyspace.revision().0 } else { 40 };
-                store.keyspace.wait_swept(store.wait(store.keyspace.compact(revision)).unwrap()).unwrap();
+                store.keyspace.maintenance().wait_swept(store.wait(store.keyspace.compact(revision)).unwrap()).unwrap();
             }
             2 => ledger.remember_revision(),
             _ => {}
@@ -199,7 +199,7 @@ fn has_alarm(store: &Store) -> bool {
 /// Errors: the first corruption.
 fn scrub(store: &Store) -> Result<(), Error> {
     loop {
-        let step = store.wait(store.keyspace.scrub_step(1 << 20))?;
+        let step = store.wait(store.keyspace.maintenance().scrub_step(1 << 20))?;
         step.damage.into_iter().next().map_or(Ok(()), Err)?;
         if step.done {
             return Ok(());

@@ -69,7 +69,7 @@ impl Store {
 
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         let store = Store { keyspace, raft, disk: disk.clone(), runtime };
-        store.wait(store.keyspace.caught_up())?;
+        store.wait(store.keyspace.replica().caught_up())?;
         Ok(store)
     }
 
@@ -107,7 +107,7 @@ impl Store {
 
     /// Kills after the end of the WAL is recorded.
     pub(super) fn kill_at_rest(self) -> SimFs {
-        self.keyspace.look_after_files();
+        self.keyspace.maintenance().look_after_files();
         self.kill()
     }
 

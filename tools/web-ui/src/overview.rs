@@ -34,7 +34,7 @@ pub(super) async fn health(
         is_ballast_short: keyspace.server().is_ballast_short(),
         certificates: &server.state.metrics.certificates.all(),
         tls_problems: &server.state.metrics.certificates.problems(),
-        now_seconds: keyspace.wall_ms() / 1000,
+        now_seconds: keyspace.server().wall_ms() / 1000,
     };
     let why_read_only = if !server.settings.may_write {
         Some("This page undoes nothing, because the server runs without --ui-write. Use sternpost undo in a terminal.")
@@ -47,7 +47,7 @@ pub(super) async fn health(
         "problems": facts.problems().iter().map(problem).collect::<Value>(),
         "members": members.iter().map(|one| member(one, &facts)).collect::<Value>(),
         "spareVoters": facts.spare_voters(), "data": [store.db_size_in_use, store.db_size_quota], "disk": store.db_size,
-        "backup": backup.as_ref().map(backup_reach), "time": keyspace.wall_ms(),
+        "backup": backup.as_ref().map(backup_reach), "time": keyspace.server().wall_ms(),
         "user": ui_user.json(), "registry": clusters.registry().prefix(),
         "clusters": clusters.all.iter().map(KubeRegistry::prefix).collect::<Value>(),
         "mayWrite": why_read_only.is_none(), "whyReadOnly": why_read_only,

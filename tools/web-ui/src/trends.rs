@@ -39,7 +39,7 @@ struct MeterReading {
 
 impl MeterReading {
     fn of(keyspace: &Keyspace) -> MeterReading {
-        let metrics = keyspace.metrics();
+        let metrics = keyspace.server().metrics();
         let writes = metrics.puts + metrics.deletes;
         MeterReading { taken: Instant::now(), reads: metrics.ranges, writes, syncs: metrics.wal_sync }
     }
@@ -49,7 +49,7 @@ impl MeterReading {
         let rate = |now: u64, then: u64| rounded(now.saturating_sub(then) as f64 / seconds);
         let syncs = self.syncs.total().saturating_sub(before.syncs.total());
         TrendSample {
-            time: keyspace.wall_ms(),
+            time: keyspace.server().wall_ms(),
             reads: rate(self.reads, before.reads),
             writes: rate(self.writes, before.writes),
             sync_ms: (syncs > 0).then(|| rounded(1000.0 * (self.syncs.sum - before.syncs.sum) / syncs as f64)),

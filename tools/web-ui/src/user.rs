@@ -114,7 +114,7 @@ pub(super) struct UiUser {
 impl UiUser {
     /// Errors: the login has ended.
     pub(super) fn find(node: &Node, credentials: &Credentials) -> Result<UiUser, Status> {
-        let access = node.keyspace().access();
+        let access = node.keyspace().server().access();
         if !access.is_enabled() {
             return Ok(UiUser { name: None, readable: None, may_write: true });
         }

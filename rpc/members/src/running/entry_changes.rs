@@ -41,7 +41,7 @@ impl Membership {
             return RejoinAnswer::Refused(explain(ChangeRefusal::NotNow));
         }
         if !matches!(question.change, EntryChange::Swap { .. }) {
-            if !matches!(self.in_time(self.keyspace.caught_up()).await, Ok(Ok(()))) {
+            if !matches!(self.in_time(self.keyspace.replica().caught_up()).await, Ok(Ok(()))) {
                 return RejoinAnswer::Refused(explain(ChangeRefusal::Unhealthy));
             }
             match self.check_resize(login, &mut origin, &question.change).await {
@@ -85,7 +85,7 @@ impl Membership {
             return Err("it runs without --rejoin; change its members with `sternpost member add` and `member remove`"
                 .to_owned());
         }
-        let access = self.keyspace.access();
+        let access = self.keyspace.server().access();
         if !access.is_enabled() || self.peers.settings.has_mutual_tls() {
             return Ok(());
         }

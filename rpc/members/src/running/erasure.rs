@@ -83,7 +83,7 @@ impl Membership {
 
     /// Erases the files of this member, once it knows what was forgotten.
     pub(super) async fn erase(&self) -> Vec<String> {
-        match self.in_time(self.keyspace.caught_up()).await {
+        match self.in_time(self.keyspace.replica().caught_up()).await {
             Ok(Ok(())) => [erase_here(&self.keyspace, &self.server).await, kept_folders(&self.dir)].concat(),
             Ok(Err(error)) => all_files(&error.to_string()),
             Err(_) => all_files("it has not caught up with the leader"),

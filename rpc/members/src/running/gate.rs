@@ -89,7 +89,7 @@ impl MemberAdmission {
     fn is_unknown_watcher(&self, request: &Request<Body>) -> bool {
         let is_unknown = |token: &str| self.1.tokens.caller(token).is_none();
         request.uri().path() == WATCH
-            && self.1.keyspace.access().is_enabled()
+            && self.1.keyspace.server().access().is_enabled()
             && Credentials::sent_with(request).token().is_some_and(is_unknown)
     }
 
@@ -133,7 +133,7 @@ impl MemberAdmission {
         let time_limit = 2 * member.peers.settings.election;
         Some(Box::pin(async move {
             // First, so that no other call finds the token before its user is here.
-            let caught_up = member.keyspace.caught_up();
+            let caught_up = member.keyspace.replica().caught_up();
             if let Some(CatchUpFailure(failure)) = failure {
                 let in_time = async {
                     member.check_not_stalled()?;

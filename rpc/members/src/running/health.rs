@@ -94,7 +94,7 @@ impl Membership {
             }
 
             self.peers.metrics.peers.set_stalled(self.stall_reason().is_some());
-            let is_short = self.keyspace.is_volume_short();
+            let is_short = self.keyspace.maintenance().is_volume_short();
             match (std::mem::replace(&mut was_short, is_short), is_short) {
                 (false, true) => warn!("{VOLUME_SHORT}"),
                 (true, false) => info!("the volume of this member has room for puts again"),
@@ -124,7 +124,7 @@ impl Membership {
         match action {
             HealthAction::SetStall(stall) => self.set_stall(stall),
             HealthAction::SetVolumeNeeded(is_needed) => {
-                self.keyspace.set_volume_needed(is_needed);
+                self.keyspace.replica().set_volume_needed(is_needed);
                 if is_needed {
                     warn!(
                         "no quorum of members has free space, so this member raises NOSPACE; delete keys, or enlarge the volumes"
@@ -145,10 +145,10 @@ impl Membership {
                 self.handle.hand_over(Some(successor)).await;
             }
             HealthAction::ClearAlarm(member) => {
-                drop(self.keyspace.set_alarm(Alarm { member, kind: AlarmKind::NoSpace }, false).await);
+                drop(self.keyspace.server().set_alarm(Alarm { member, kind: AlarmKind::NoSpace }, false).await);
             }
             HealthAction::ClearShortage(member) => {
-                if self.keyspace.clear_shortage_of(member).await == Ok(true) {
+                if self.keyspace.replica().clear_shortage_of(member).await == Ok(true) {
                     info!(member = self.peers.label(member), "cleared the NOSPACE alarm of an absent member");
                 }
             }

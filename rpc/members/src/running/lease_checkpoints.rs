@@ -9,12 +9,12 @@ use super::membership::Membership;
 impl Membership {
     /// Call this before the member answers a renewal, and then run the future.
     pub(super) fn checkpoint_leases(self: Arc<Self>) -> impl Future<Output = ()> {
-        let pause = self.keyspace.enable_lease_checkpoints();
+        let pause = self.keyspace.server().enable_lease_checkpoints();
 
         async move {
             loop {
                 // A missing checkpoint only lets leases live longer.
-                drop(self.keyspace.checkpoint_leases().await);
+                drop(self.keyspace.server().checkpoint_leases().await);
                 sleep(pause).await;
             }
         }

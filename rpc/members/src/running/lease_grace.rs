@@ -44,7 +44,7 @@ impl Membership {
         loop {
             // A cut also fails the probes, and must not cancel the window that it finds.
             let has_grace = !self.shortest_grace().is_zero() || window.is_some_and(|last| Instant::now() < last.end);
-            if !self.leads() || !self.keyspace.has_leases() || !has_grace {
+            if !self.leads() || !self.keyspace.server().has_leases() || !has_grace {
                 sleep(until_aligned_tick(election / 4)).await;
                 continue;
             }
@@ -69,7 +69,7 @@ impl Membership {
         self.handle.read_index().await.ok()?;
 
         // A successor may have answered.
-        if self.handle.newest_term() != term || !self.keyspace.keeps_time() {
+        if self.handle.newest_term() != term || !self.keyspace.replica().keeps_time() {
             return None;
         }
 
@@ -106,7 +106,7 @@ impl Membership {
             changes.changed().await.expect("`self` has the sender");
         }
 
-        match self.keyspace.renew_lease_unconfirmed(id) {
+        match self.keyspace.server().renew_lease_unconfirmed(id) {
             Some(ttl) => ttl,
             None => pending().await,
         }

@@ -65,7 +65,7 @@ impl Membership {
     /// Keeps the tokens that another member tells of.
     pub(super) async fn keep_tokens(&self, tokens: Vec<(String, Caller)>) -> Option<()> {
         // First, so that no call finds a token before its user is here.
-        self.keyspace.caught_up().await.ok()?;
+        self.keyspace.replica().caught_up().await.ok()?;
         tokens.into_iter().for_each(|(token, caller)| self.tokens.adopt(&token, caller));
         Some(())
     }

@@ -172,7 +172,7 @@ impl Membership {
         let own = Publication { name, client_urls, directory, log_version: LOG_VERSION };
         // Reads fail once the member has departed, and the departure has the better words.
         let arrival = async {
-            self.keyspace.caught_up().await.ok()?;
+            self.keyspace.replica().caught_up().await.ok()?;
             if self.compare_state_at_start().await == Verdict::Outvoted {
                 // The member departs to fetch a snapshot, and must not serve meanwhile.
                 return None;
@@ -181,7 +181,7 @@ impl Membership {
                 return Some(Ok(()));
             }
             let published = self.change_whenever(self.id(), MemberChange::Publish(own)).await;
-            self.keyspace.caught_up().await.ok()?;
+            self.keyspace.replica().caught_up().await.ok()?;
             Some(published.map(drop).map_err(|refusal| refusal.message().to_owned()))
         };
         match arrival.await {

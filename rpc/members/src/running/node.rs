@@ -117,7 +117,7 @@ impl Node {
         match self {
             Node::Single(single) => single.barrier(),
             Node::Member(member) => {
-                member.peers.metrics.peers.catch_up(self.in_time(member.keyspace.caught_up())).await
+                member.peers.metrics.peers.catch_up(self.in_time(member.keyspace.replica().caught_up())).await
             }
         }
     }
@@ -231,7 +231,7 @@ impl Node {
 
     /// The reason why a member refuses puts although no alarm is raised, if it does.
     pub fn volume_shortage(&self) -> Option<&'static str> {
-        matches!(self, Node::Member(member) if member.keyspace.is_volume_short()).then_some(VOLUME_SHORT)
+        matches!(self, Node::Member(member) if member.keyspace.maintenance().is_volume_short()).then_some(VOLUME_SHORT)
     }
 
     /// Makes a new token valid at every member.

@@ -193,12 +193,16 @@ impl Membership {
                 .filter(|outcome| *outcome != Err(ChangeRefusal::NotNow))
                 .map(PeerAnswer::Changed),
             PeerQuestion::Renew(id) => keyspace.lease_keep_alive(id).await.ok().map(PeerAnswer::Seconds),
-            PeerQuestion::TimeToLive(id) if keyspace.caught_up().await.is_ok() && keyspace.keeps_time() => keyspace
-                .lease_time_to_live(id, false)
-                .ok()
-                .map(|lease| PeerAnswer::Seconds(lease.map(|lease| lease.ttl))),
+            PeerQuestion::TimeToLive(id)
+                if keyspace.replica().caught_up().await.is_ok() && keyspace.replica().keeps_time() =>
+            {
+                keyspace
+                    .lease_time_to_live(id, false)
+                    .ok()
+                    .map(|lease| PeerAnswer::Seconds(lease.map(|lease| lease.ttl)))
+            }
             PeerQuestion::Token(token) => Some(PeerAnswer::Caller(self.tokens.caller(&token))),
-            PeerQuestion::Hash(revision) if keyspace.caught_up().await.is_ok() => {
+            PeerQuestion::Hash(revision) if keyspace.replica().caught_up().await.is_ok() => {
                 let keyspace = keyspace.clone();
                 let hash = self.hash;
                 on_own_thread(&HASHING, move || hash(&keyspace, revision)).await.ok().flatten().map(PeerAnswer::Hash)
@@ -223,7 +227,8 @@ impl Membership {
     }
 
     fn state_bytes(&self, receiver: &PeerGreeting) -> u64 {
-        let decoded = if receiver.reads_compressed { 0 } else { self.keyspace.bytes_saved_by_compression() };
+        let decoded =
+            if receiver.reads_compressed { 0 } else { self.keyspace.maintenance().bytes_saved_by_compression() };
         self.keyspace.status().used_bytes + decoded
     }
 
@@ -261,9 +266,9 @@ impl Membership {
     fn send_state(&self, receiver: &PeerGreeting, send: impl Fn(PeerAnswer) -> Result<(), Error>) -> Result<(), Error> {
         let store = self.handle.store();
         let mut chunks = if receiver.reads_compressed {
-            self.keyspace.state_pieces(store.committed())?
+            self.keyspace.replica().state_pieces(store.committed())?
         } else {
-            self.keyspace.plain_state_pieces(store.committed())?
+            self.keyspace.maintenance().plain_state_pieces(store.committed())?
         };
         let Some(point) = store.point_at(chunks.position()) else {
             send(PeerAnswer::NotNow)?;

@@ -15,7 +15,7 @@ impl Membership {
         let id = self.id();
         while is_marked(id) && self.is_learner() {
             // The publication names this directory, so that no other directory can vote with this id.
-            if self.view().table.published(id).is_some() && self.keyspace.caught_up().await.is_ok() {
+            if self.view().table.published(id).is_some() && self.keyspace.replica().caught_up().await.is_ok() {
                 match self.change(id, MemberChange::Promote).await {
                     Ok(_) => return info!("this member has caught up, and is a voter now"),
                     Err(refusal) => debug!(why = refusal.message(), "this learner is not promoted yet"),

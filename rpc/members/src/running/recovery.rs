@@ -13,7 +13,7 @@ pub(super) async fn finish_recovery(keyspace: &Keyspace) -> Result<(), StartErro
         match raise.await {
             Ok(revision) => report(revision),
             // Only the first raise takes effect, so it may be repeated.
-            Err(Error::OutcomeUnknown) => keyspace.caught_up().await?,
+            Err(Error::OutcomeUnknown) => keyspace.replica().caught_up().await?,
             Err(error) => return Err(error.into()),
         }
     }

@@ -124,7 +124,7 @@ impl Membership {
     /// The same after all acknowledged writes. Members of release 0.6.0 pass the revision on.
     pub(super) async fn catch_up_and_renew_for(&self, caller: Caller, id: LeaseId) -> Option<Renewal> {
         let ttl = self.renew_for(caller.clone(), id).await?;
-        self.keyspace.caught_up().await.ok()?;
+        self.keyspace.replica().caught_up().await.ok()?;
         self.check_renewal(&caller, id).await?;
 
         // A grant or a revocation may have come between the renewal and this revision.
@@ -134,7 +134,7 @@ impl Membership {
     }
 
     async fn check_renewal(&self, caller: &Caller, id: LeaseId) -> Option<()> {
-        if self.keyspace.access().check_root(caller).is_ok() {
+        if self.keyspace.server().access().check_root(caller).is_ok() {
             return Some(());
         }
         let keyspace = self.keyspace.clone();
@@ -142,7 +142,7 @@ impl Membership {
         let permit = CHECKS.acquire().await.ok()?;
         let check = move || {
             let _permit = permit;
-            keyspace.on_behalf_of(caller).check_keep_alive(id)
+            keyspace.server().on_behalf_of(caller).check_keep_alive(id)
         };
         tokio::task::spawn_blocking(check).await.ok()?.ok()?.ok()
     }

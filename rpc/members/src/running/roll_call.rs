@@ -84,7 +84,7 @@ impl Node {
 
 impl Membership {
     pub(super) fn condition(&self) -> MemberCondition {
-        let shortage = self.keyspace.is_volume_short().then(|| VOLUME_SHORT.to_owned());
+        let shortage = self.keyspace.maintenance().is_volume_short().then(|| VOLUME_SHORT.to_owned());
         MemberCondition {
             has_leader: self.shown_standing().leader.is_some(),
             trouble: self.stall_reason().or(shortage),

@@ -71,7 +71,7 @@ impl SingleNode {
 
     /// Errors: `Stopped` on a connection that has outlived the single node, which lacks the writes of the member.
     pub(super) fn barrier(&self) -> Result<(), Error> {
-        if self.is_retired.load(Ordering::SeqCst) { Err(Error::Stopped) } else { self.keyspace.barrier() }
+        if self.is_retired.load(Ordering::SeqCst) { Err(Error::Stopped) } else { self.keyspace.server().barrier() }
     }
 
     /// Returns the table after the change.

@@ -41,7 +41,7 @@ impl StateAnswer {
         let ours = &self.fingerprint;
         let theirs = &other.fingerprint;
         let parts = [
-            ("the log", ours.log != theirs.log),
+            ("the log", ours.wal != theirs.wal),
             ("the leases", ours.leases != theirs.leases),
             ("the users and roles", ours.access != theirs.access),
             ("the revisions", ours != theirs),
@@ -65,7 +65,7 @@ impl Membership {
         loop {
             // A wrong member writes many frames in a row, and one round decides about them all.
             sleep(self.peers.settings.heartbeat).await;
-            drop(timeout(ROUND_INTERVAL, self.keyspace.divergence_seen()).await);
+            drop(timeout(ROUND_INTERVAL, self.keyspace.replica().divergence_seen()).await);
             self.compare_state(&mut progress).await;
         }
     }
@@ -141,7 +141,7 @@ impl Membership {
                 error!(subject, "members differ, and no majority agrees; keep one with --force-new-cluster");
                 let alarm = Alarm { member: self.id(), kind: AlarmKind::Corrupt };
                 // The next comparison tries again.
-                drop(self.in_time(self.keyspace.set_alarm(alarm, true)).await);
+                drop(self.in_time(self.keyspace.server().set_alarm(alarm, true)).await);
             }
         }
     }
@@ -164,17 +164,17 @@ impl Membership {
     /// Answers another member.
     pub(super) async fn tell_state(&self, question: StateQuestion) -> Option<StateAnswer> {
         if self.keyspace.status().applied < question.position {
-            self.keyspace.caught_up().await.ok()?;
+            self.keyspace.replica().caught_up().await.ok()?;
         }
         self.read_state(question).await.map(|(answer, _)| answer)
     }
 
     /// This member's answer, and the first key behind its sample.
     async fn read_state(&self, question: StateQuestion) -> Option<(StateAnswer, Option<Key>)> {
-        let fingerprint = self.keyspace.fingerprint(question.position)?;
-        let changes = self.keyspace.changes_sum(question.since, question.position);
+        let fingerprint = self.keyspace.replica().fingerprint(question.position)?;
+        let changes = self.keyspace.replica().changes_sum(question.since, question.position);
         let keyspace = self.keyspace.clone();
-        let sample = move || keyspace.sample_keys(question.first_key, fingerprint.revision);
+        let sample = move || keyspace.replica().sample_keys(question.first_key, fingerprint.revision);
         // The scrub reports keys that cannot be read.
         let sample = on_own_thread(&SAMPLING, sample).await.ok().and_then(Result::ok);
         let keys = sample.as_ref().map(|sample| sample.checksum);

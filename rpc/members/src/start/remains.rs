@@ -107,7 +107,7 @@ async fn await_end(member: &Membership, files: &ReplacedFiles) -> &'static str {
             return "they are a week old";
         }
 
-        let is_due = has_expired || member.keyspace.is_volume_short();
+        let is_due = has_expired || member.keyspace.maintenance().is_volume_short();
         if is_due && is_published && KEPT_LONGER.is_due().is_some() {
             info!(path = %files.path.display(), "the files of a replaced member stay until the cluster is healthy");
         }

@@ -154,12 +154,12 @@ impl Call {
 
     /// Checks the caller's permissions as they are now.
     pub(crate) fn check(&self, is_permitted: impl FnOnce(Rights<'_>) -> Judged<()>) -> Result<(), Status> {
-        self.context.keyspace.access().rights(&self.caller).and_then(is_permitted).map_err(status::refused)
+        self.context.keyspace.server().access().rights(&self.caller).and_then(is_permitted).map_err(status::refused)
     }
 
     /// Checks that the caller has the role `root`.
     pub(crate) fn check_root(&self) -> Result<(), Status> {
-        self.context.keyspace.access().check_root(&self.caller).map_err(status::refused)
+        self.context.keyspace.server().access().check_root(&self.caller).map_err(status::refused)
     }
 
     fn record_duration(&self, begun: Instant, succeeded: bool) {

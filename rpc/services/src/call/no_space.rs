@@ -51,7 +51,7 @@ impl Context {
 
     /// With RBAC, a writer may have no right to learn other keys. `top` shows the prefix to those who have it.
     fn advice(&self, full_store: &FullStore) -> String {
-        let advice = full_store.advice(!self.keyspace.access().is_enabled());
+        let advice = full_store.advice(!self.keyspace.server().access().is_enabled());
         if advice.len() <= CAUSE_BYTES_MAX { advice } else { full_store.advice(false) }
     }
 }

@@ -112,7 +112,7 @@ impl Call {
         read: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Status> {
         let begun = Instant::now();
-        let access = self.context.keyspace.access();
+        let access = self.context.keyspace.server().access();
 
         let mut outcome = match access.rights(&self.caller).and_then(&is_permitted) {
             Ok(()) => read.await,
@@ -121,7 +121,7 @@ impl Call {
                 return Err(status::refused(refusal));
             }
         };
-        if !Arc::ptr_eq(&access, &self.context.keyspace.access()) {
+        if !Arc::ptr_eq(&access, &self.context.keyspace.server().access()) {
             outcome = self.check(is_permitted).and(outcome);
         }
 
@@ -160,7 +160,7 @@ impl Call {
     {
         let keyspace = self.context.keyspace.clone();
         let caller = self.caller.clone().admitted();
-        chunks.map(move |chunk| is_permitted(&keyspace.access(), &caller).map_err(status::refused).and(chunk))
+        chunks.map(move |chunk| is_permitted(&keyspace.server().access(), &caller).map_err(status::refused).and(chunk))
     }
 }
 

@@ -86,7 +86,7 @@ impl Call {
         cause: CompactionCause,
     ) -> Result<CompactionPlan, Status> {
         // An apiserver may have announced its compaction through another member.
-        let caught_up = self.context.config.node.in_time(self.context.keyspace.caught_up()).await;
+        let caught_up = self.context.config.node.in_time(self.context.keyspace.replica().caught_up()).await;
         caught_up.map_err(|error| self.write_failure(&error))?;
 
         let plan = self.context.read_blocking(move |context, permit| {
@@ -122,7 +122,7 @@ impl Call {
     }
 
     fn submit<T>(&self, write: impl FnOnce(OnBehalf<'_>) -> Pending<T>) -> Pending<T> {
-        write(self.context.keyspace.on_behalf_of(self.caller.clone()))
+        write(self.context.keyspace.server().on_behalf_of(self.caller.clone()))
     }
 
     /// Reports the error of a write, and returns its status.

@@ -43,7 +43,7 @@ impl Call {
 
         let reservation = self.reserve_reply().await;
         let estimate = move |context: &Context, permit: &BlockingReadPermit| {
-            let bytes = context.keyspace.answer_bytes(&txn, REPLY_BYTES_MAX, permit)?;
+            let bytes = context.keyspace.server().answer_bytes(&txn, REPLY_BYTES_MAX, permit)?;
             if bytes > REPLY_BYTES_MAX {
                 return Err(status::answer_too_large(REPLY_BYTES_MAX).into());
             }

@@ -46,9 +46,9 @@ impl History for HistoryService {
             call.check(|rights| rights.check_read(range))?;
         }
 
-        let now_ms = self.0.keyspace.wall_ms();
+        let now_ms = self.0.keyspace.server().wall_ms();
         // A caller that asks for no gaps must not be led below one.
-        let view_of = if range.is_some() { Keyspace::uneven_history } else { Keyspace::history };
+        let view_of = if range.is_some() { uneven_history } else { Keyspace::history };
         let read = self.read_in(view_of, move |view, _| match undated(view, &request, now_ms)? {
             Some(refusal) => Ok(Err(refusal)),
             None => resolve(view, &request, range.as_ref(), now_ms).map(Ok),
@@ -139,7 +139,7 @@ impl HistoryService {
         &self,
         read: impl FnOnce(&HistoryView, &dyn ReadPermit) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Status> {
-        self.read_in(Keyspace::uneven_history, read).await
+        self.read_in(uneven_history, read).await
     }
 
     async fn read_in<T: Send + 'static>(
@@ -236,4 +236,8 @@ fn resolve(
         bytes_max,
         quiet_floor: Some(moment(view, view.oldest_retained_if_quiet())?),
     })
+}
+
+fn uneven_history(keyspace: &Keyspace) -> HistoryView {
+    keyspace.server().uneven_history()
 }

@@ -38,7 +38,7 @@ impl Overview {
         let (members, old) = tokio::join!(members, old);
 
         let status = keyspace.status();
-        let now_ms = keyspace.wall_ms();
+        let now_ms = keyspace.server().wall_ms();
         let backup = config.state.backup.status();
         let certificates = config.state.metrics.certificates.all();
         let full_store = config.state.metrics.space.full_store().map(|full| full.advice(may_see_keys));
@@ -68,7 +68,7 @@ impl Overview {
     }
 
     fn space(&self, old: OldRevisions, full_store: String) -> pb::OverviewSpace {
-        let space = self.context.keyspace.space_use();
+        let space = self.context.keyspace.maintenance().space_use();
         let limit = data_limit(&self.context.keyspace, self.context.config.quota_bytes);
         pb::OverviewSpace {
             used_bytes: space.used_bytes,

@@ -69,14 +69,14 @@ impl RevisionCounter {
 
 fn count(keyspace: &Keyspace) -> OldRevisions {
     // Only flushed changes can be counted, and a small one may have deleted most of the data.
-    let is_flushed = keyspace.space_use().unflushed_bytes == 0 || keyspace.flush().is_ok();
+    let is_flushed = keyspace.maintenance().space_use().unflushed_bytes == 0 || keyspace.flush().is_ok();
 
     let begun = Instant::now();
     let status = keyspace.status();
     let mut behind = status.compacted;
     let mut bytes = 0;
     while begun.elapsed() < COUNT_TIME_MAX
-        && let Ok((more, reached)) = keyspace.bytes_replaced(behind, status.revision)
+        && let Ok((more, reached)) = keyspace.maintenance().bytes_replaced(behind, status.revision)
     {
         if reached == behind {
             return OldRevisions { bytes, is_complete: is_flushed };

@@ -161,7 +161,7 @@ pub(crate) fn range(
     // A message begins with its length, so the keys that do not stay in memory are measured first.
     let mut rest_len = 0;
     let mut measure = |entry: Entry<'_>| rest_len += convert::listed_len(&entry);
-    let (listing, rest) = context.keyspace.list_long(request, window_bytes, permit, &mut measure)?;
+    let (listing, rest) = context.keyspace.server().list_long(request, window_bytes, permit, &mut measure)?;
     let first = Part::new(context.header(listing.revision), listing);
     let part = Part { len: first.len + rest_len, rest, ..first };
     begin(&context.keyspace, Vec::new(), VecDeque::from([part]), permit)
@@ -171,7 +171,7 @@ pub(crate) fn range(
 pub(crate) fn txn(context: &Context, txn: &Txn, permit: &BlockingReadPermit) -> Result<ReplyChunk, ReadError> {
     let mut parts = VecDeque::new();
     let mut len = 0;
-    let listed = context.keyspace.list_txn(txn, permit, &mut |listing| {
+    let listed = context.keyspace.server().list_txn(txn, permit, &mut |listing| {
         let part = Part::in_txn(listing);
         len += part.len;
         parts.push_back(part);
@@ -364,7 +364,7 @@ mod tests {
     }
 
     fn list_all(keyspace: &Keyspace) -> Listing {
-        keyspace.list(&RangeRequest::new(KeyRange::all())).expect("it can be read")
+        keyspace.server().list(&RangeRequest::new(KeyRange::all())).expect("it can be read")
     }
 
     /// Like `filled`, but in the database file, with a listing of it.
@@ -465,7 +465,7 @@ mod tests {
         let _releasing = ReleaseTasks::after(VIEW_TIMEOUT, &long_reply);
         let newest = keyspace.delete_range(delete_all()).wait().expect("it is deleted").revision;
         keyspace.compact(newest.0).wait().expect("it is compacted");
-        keyspace.wait_swept(newest).expect("it is swept");
+        keyspace.maintenance().wait_swept(newest).expect("it is swept");
         let (rest, end) = next(&keyspace, long_reply).await.expect("it is held");
         assert!(end.is_none());
         // The prefix announces all of it.

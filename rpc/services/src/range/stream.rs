@@ -60,7 +60,7 @@ fn next(
     let (mut selection, bytes) = match rest {
         Some(rest) => (rest, bytes_max),
         None => {
-            let listing = context.keyspace.list_with(&position.request, permit)?;
+            let listing = context.keyspace.server().list_with(&position.request, permit)?;
             let read = ChunkSummary::of(&listing);
             (
                 Selection { listing, end: position.advance(&read), _memory: Arc::clone(permit.memory()) },

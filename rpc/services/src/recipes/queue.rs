@@ -139,7 +139,7 @@ impl Contender {
         let read = self
             .call
             .context()
-            .read_blocking(move |context, permit| Ok(context.keyspace.range_with(&request, permit)?));
+            .read_blocking(move |context, permit| Ok(context.keyspace.server().range_with(&request, permit)?));
         let mut reply = self.call.read(|rights| rights.check_read(queue), read).await?;
         Ok((reply.revision, reply.kvs.pop()))
     }
@@ -147,7 +147,7 @@ impl Contender {
     pub(super) fn watch(&self, range: KeyRange, after: Revision) -> Result<KeyWatch, Status> {
         let memory = self.call.context().config.state.memory.watches.open();
         memory.take(WAITER_BYTES + 4 * range.start.bytes().len()).map_err(|_| status::no_memory())?;
-        let stream = Arc::new(self.call.context().keyspace.watch_stream());
+        let stream = Arc::new(self.call.context().keyspace.server().watch_stream());
         stream.create(WatchSpec { start: StartAt::Revision(after.0 + 1), ..WatchSpec::new(range.clone()) });
         Ok(KeyWatch { stream, range, memory })
     }
@@ -166,7 +166,7 @@ impl Contender {
                     _ => {}
                 }
             }
-            let access = self.call.context().keyspace.access();
+            let access = self.call.context().keyspace.server().access();
             self.call.check(|rights| rights.check_read(&watch.range))?;
             if !changes.is_empty() {
                 return Ok(Some(changes));
@@ -178,7 +178,7 @@ impl Contender {
             }
             tokio::select! {
                 () = watch.stream.changed() => {}
-                () = self.call.context().keyspace.access_changed(&access) => {}
+                () = self.call.context().keyspace.server().access_changed(&access) => {}
                 () = std::future::poll_fn(|task| watch.memory.poll_reclaimed(task)) => return Err(status::no_memory()),
                 () = self.call.context().stopping() => return Err(status::stopped()),
             }

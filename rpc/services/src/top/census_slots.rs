@@ -168,7 +168,7 @@ impl CensusSlot {
             let slot = Arc::clone(self);
             let step = move |context: &Context, _: &_| {
                 let begun = Instant::now();
-                let sizes = context.keyspace.key_sizes(&range)?;
+                let sizes = context.keyspace.server().key_sizes(&range)?;
                 census.add(&slot.scope, &slot.viewer, sizes.keys);
                 let left = sizes.next.map(Key::new).transpose()?.map(|start| KeyRange { start, ..range });
                 Ok((census, left, begun.elapsed()))

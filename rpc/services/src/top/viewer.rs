@@ -32,7 +32,7 @@ impl PartialEq for Viewer {
 
 impl Viewer {
     pub(super) fn of(context: &Context, caller: &Caller) -> Result<Viewer, Status> {
-        let access = context.keyspace.access();
+        let access = context.keyspace.server().access();
         let is_unlimited = access.rights(caller).map_err(status::refused)?.is_unlimited();
         Ok(if is_unlimited { Viewer::Unlimited } else { Viewer::Limited(caller.clone(), access) })
     }

@@ -64,8 +64,12 @@ impl Watch for WatchService {
         let credentials = Credentials::of(&request);
         let has_token = credentials.token().is_some();
         let origin = origin_of("/etcdserverpb.Watch/Watch", request.extensions());
-        let stream =
-            Arc::new(ClientWatches { stream: context.keyspace.server().watch_stream(), context, credentials, origin });
+        let stream = Arc::new(ClientWatches {
+            stream: context.keyspace.server().nonblocking_watch_stream(),
+            context,
+            credentials,
+            origin,
+        });
         let progress = self.context.config.progress_interval;
         let running = |requests| WatchLoop::new(stream, requests, session, progress, self.context.stopping()).answers();
         let end = |node: &Node, needs_leader| node.end_of_stream(needs_leader, has_token);
@@ -119,12 +123,12 @@ impl Source for ClientWatches {
     }
 
     fn access(&self) -> Arc<Access> {
-        self.context.keyspace.access()
+        self.context.keyspace.server().access()
     }
 
     fn access_changed(&self, known: Arc<Access>) -> BoxFuture<'static, ()> {
         let keyspace = self.context.keyspace.clone();
-        Box::pin(async move { keyspace.access_changed(&known).await })
+        Box::pin(async move { keyspace.server().access_changed(&known).await })
     }
 
     fn admit(&self, spec: &WatchSpec) -> Judged<Caller> {

@@ -28,7 +28,7 @@ impl KeyCount {
     pub async fn refresh(&self, keyspace: Keyspace) {
         let KeyCount(latest) = self.clone();
         let count = move || {
-            let keys = keyspace.count_keys().ok();
+            let keys = keyspace.server().count_keys().ok();
             *latest.lock() = keys;
         };
         drop(timeout(COUNT_TIMEOUT, on_own_thread(&COUNTING, count)).await);

@@ -23,7 +23,7 @@ pub(super) fn families(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
 
 /// The effective limit for data. The store reports at least the used size, which may exceed the quota; a negative quota is none.
 pub fn data_limit(keyspace: &Keyspace, quota_bytes: i64) -> DataLimit {
-    let limit = keyspace.data_limit();
+    let limit = keyspace.maintenance().data_limit();
     match u64::try_from(quota_bytes) {
         Ok(bytes) if !limit.by_volume => DataLimit { bytes, ..limit },
         _ => limit,

@@ -115,7 +115,7 @@ impl Metrics {
         backup: &SharedBackupState,
     ) -> String {
         let status = keyspace.status();
-        let mut stats = keyspace.metrics();
+        let mut stats = keyspace.server().metrics();
         stats.failed += self.peers.timed_out_writes();
         self.peers.set_applied(status.applied.0);
         let mut families = self.registry.gather();

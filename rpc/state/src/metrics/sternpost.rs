@@ -26,7 +26,7 @@ pub(super) fn data_limit(limit: DataLimit) -> MetricFamily {
 
 /// The extent of the kept history, and the bytes that compression saves.
 pub(super) fn kept_history(keyspace: &Keyspace) -> [MetricFamily; 6] {
-    let view = keyspace.uneven_history();
+    let view = keyspace.server().uneven_history();
     let (bytes, bytes_max) = view.bytes();
     let everything = KeyRange::all();
     let quiet = view.gaps(&everything).filter(|gap| gap.range == everything).map(|gap| gap.begins);
@@ -37,7 +37,7 @@ pub(super) fn kept_history(keyspace: &Keyspace) -> [MetricFamily; 6] {
     // A time that cannot be read is left out.
     let reaches = oldest_retained.into_iter().filter_map(|(labels, revision)| {
         let since_ms = view.time_since(revision).ok()?.unwrap_or(u64::MAX);
-        Some((labels, keyspace.wall_ms().saturating_sub(since_ms) / 1000))
+        Some((labels, keyspace.server().wall_ms().saturating_sub(since_ms) / 1000))
     });
     [
         gauges(
@@ -48,7 +48,7 @@ pub(super) fn kept_history(keyspace: &Keyspace) -> [MetricFamily; 6] {
         gauge(
             "sternpost_compression_saved_bytes",
             "By how much the values in the database file are smaller than they were written.",
-            keyspace.bytes_saved_by_compression(),
+            keyspace.maintenance().bytes_saved_by_compression(),
         ),
         gauge(
             "sternpost_history_floor_revision",
@@ -59,7 +59,7 @@ pub(super) fn kept_history(keyspace: &Keyspace) -> [MetricFamily; 6] {
         gauge(
             "sternpost_history_kept_bytes",
             "The compacted ones among them. They yield to writes that need their space.",
-            keyspace.space_use().history_bytes,
+            keyspace.maintenance().space_use().history_bytes,
         ),
         gauge(
             "sternpost_history_limit_bytes",
@@ -71,9 +71,13 @@ pub(super) fn kept_history(keyspace: &Keyspace) -> [MetricFamily; 6] {
 
 /// The waits of writes for a flush.
 pub(super) fn flush_waits(keyspace: &Keyspace) -> [MetricFamily; 2] {
-    let seconds = keyspace.flush_wait_time().as_secs_f64();
+    let seconds = keyspace.maintenance().flush_wait_time().as_secs_f64();
     [
-        counter("sternpost_flush_waits_total", "Times that all writes waited for a flush.", keyspace.flush_waits()),
+        counter(
+            "sternpost_flush_waits_total",
+            "Times that all writes waited for a flush.",
+            keyspace.maintenance().flush_waits(),
+        ),
         counter("sternpost_flush_wait_seconds_total", "How long they waited.", seconds),
     ]
 }

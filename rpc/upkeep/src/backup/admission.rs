@@ -147,7 +147,7 @@ impl AdmissionAttempt<'_> {
         let is_misdated = stored.as_ref().is_some_and(|stored| {
             catalog.ownership.owners().eq([stored.id])
                 && catalog.ownership.admits(stored.id)
-                && catalog.needs_new_line(&work.settings.bucket, stored, work.keyspace().wall_ms())
+                && catalog.needs_new_line(&work.settings.bucket, stored, work.keyspace().server().wall_ms())
         });
         let (origin, parent) = match (key, &work.timeline_record) {
             (Some(key), _) if self.has_diverged(key, stored.as_ref(), current)? => {
@@ -172,7 +172,7 @@ impl AdmissionAttempt<'_> {
         stored: Option<&TimelineObjects>,
         current: Revision,
     ) -> Result<bool, ArchiveError> {
-        let resumption = Resumption::of_objects(stored, key, &self.work.keyspace().hold_changes(), current)?;
+        let resumption = Resumption::of_objects(stored, key, &self.work.keyspace().server().hold_changes(), current)?;
         Ok(self.diverged == Some(key.id) || matches!(resumption, Resumption::Diverged(_)))
     }
 
@@ -181,7 +181,8 @@ impl AdmissionAttempt<'_> {
         let work = self.work;
         let own = work.shared.read(|state| state.timeline.as_ref().map(|timeline| timeline.id));
         let newest = assessment.catalog.newest_id().max(own).max(assessment.parent.map(|parent| parent.line));
-        let timeline = TimelineKey::begin(work.keyspace().wall_ms(), newest, assessment.parent, &SystemEntropy);
+        let timeline =
+            TimelineKey::begin(work.keyspace().server().wall_ms(), newest, assessment.parent, &SystemEntropy);
 
         self.check_cancelled()?;
         *work.candidate.lock() = Some(timeline.clone());

@@ -44,7 +44,7 @@ impl RoundStart {
             at: Instant::now(),
             ticket: work.shared.read(|state| state.asked.any),
             position: work.keyspace().status().applied,
-            written_bytes: work.keyspace().written_bytes(),
+            written_bytes: work.keyspace().server().written_bytes(),
         }
     }
 }
@@ -79,7 +79,7 @@ pub(super) struct IncrementalStream {
     queue: VecDeque<Queued>,
     /// The last round that was cut to its end.
     last_cut: Option<RoundStart>,
-    /// The value of `Keyspace::written_bytes` when the pin last reached the store's revision.
+    /// The value of `written_bytes` when the pin last reached the store's revision.
     written_bytes: u64,
     delays_compaction: bool,
     /// True once the bucket has a full snapshot that the incrementals join.
@@ -107,7 +107,7 @@ impl IncrementalStream {
             is_paused: false,
             queue: VecDeque::new(),
             last_cut: None,
-            written_bytes: work.keyspace().written_bytes(),
+            written_bytes: work.keyspace().server().written_bytes(),
             delays_compaction: false,
             has_full_snapshot: true,
             confirmed: point.revision,
@@ -169,7 +169,7 @@ impl IncrementalStream {
 
     /// True if users or roles have changed since the last round, and further rounds may wait.
     pub(super) fn misses_change_of_access(&self) -> bool {
-        let access = self.work.keyspace().access();
+        let access = self.work.keyspace().server().access();
         let differs = |last: &Round| !Arc::ptr_eq(last.access(), &access) && *last.access() != access;
         self.open.len() < OPEN_ROUNDS_MAX && self.last_begun.as_ref().is_some_and(differs)
     }
@@ -187,7 +187,7 @@ impl IncrementalStream {
     /// Cuts what may be cut. Returns the incrementals that were confirmed, or why no further incremental can join.
     pub(super) fn step(&mut self) -> Result<Vec<StoredObject>, String> {
         if self.ended_leases.len() < ENDED_LEASES_MAX {
-            self.ended_leases.extend(self.work.keyspace().take_ended_lease_ttls());
+            self.ended_leases.extend(self.work.keyspace().server().take_ended_lease_ttls());
         }
 
         let mut stored = self.collect()?;

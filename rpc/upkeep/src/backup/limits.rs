@@ -15,22 +15,22 @@ const WAITING_SHARE: u64 = 8;
 
 /// True if so many bytes should not wait for the bucket any longer: a compaction could soon end their pin.
 pub(super) fn is_space_short(work: &BackupWork, waiting: u64) -> bool {
-    let space = work.keyspace().space_use();
+    let space = work.keyspace().maintenance().space_use();
     waiting > space.limit.bytes.saturating_sub(space.used_bytes) / WAITING_SHARE
 }
 
 /// Renews a pin. Returns true if it delays a compaction; the error says why it must end. `written_bytes` is the value
-/// of `Keyspace::written_bytes` at the pinned revision.
+/// of `written_bytes` at the pinned revision.
 pub(super) fn check_pin(work: &BackupWork, pin: &ChangeHold, written_bytes: u64) -> Result<bool, String> {
     if !pin.renew().map_err(explain)? {
         return Ok(false);
     }
     let keyspace = work.keyspace();
-    let waiting = keyspace.written_bytes() - written_bytes;
+    let waiting = keyspace.server().written_bytes() - written_bytes;
     if waiting > work.settings.lag_bytes_max {
         return Err(format!("{waiting} bytes wait for the bucket, more than --backup-max-lag-bytes"));
     }
-    if waiting > keyspace.data_limit().bytes.saturating_sub(keyspace.status().used_bytes) {
+    if waiting > keyspace.maintenance().data_limit().bytes.saturating_sub(keyspace.status().used_bytes) {
         return Err("the changes that wait for the bucket take the room that puts need".to_owned());
     }
     if pin.revision() < work.shared.read(|state| state.must_release) {
@@ -40,14 +40,15 @@ pub(super) fn check_pin(work: &BackupWork, pin: &ChangeHold, written_bytes: u64)
 }
 
 /// False if a full snapshot at `revision` must be cancelled for a compaction. `written_bytes` is the value of
-/// `Keyspace::written_bytes` at its start.
+/// `written_bytes` at its start.
 ///
 /// A full snapshot yields earlier than the pin of the incrementals does, because ending that pin makes a hole.
 pub(super) fn may_full_snapshot_continue(work: &BackupWork, revision: Revision, written_bytes: u64) -> bool {
     let keyspace = work.keyspace();
     let status = keyspace.status();
-    let free_bytes = keyspace.data_limit().bytes.saturating_sub(status.used_bytes);
-    let takes_needed_space = revision < status.compacted && keyspace.written_bytes() - written_bytes > free_bytes;
+    let free_bytes = keyspace.maintenance().data_limit().bytes.saturating_sub(status.used_bytes);
+    let takes_needed_space =
+        revision < status.compacted && keyspace.server().written_bytes() - written_bytes > free_bytes;
     !takes_needed_space && revision >= work.shared.read(|state| state.must_release)
 }
 

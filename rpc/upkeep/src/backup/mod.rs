@@ -110,7 +110,10 @@ impl RunningBackup {
         let shared = &self.work.shared;
         // A new leader becomes the writer at the thread's next step.
         let deadline = Instant::now() + 5 * TICK;
-        while self.work.keyspace().keeps_time() && !shared.read(|state| state.is_writer) && Instant::now() < deadline {
+        while self.work.keyspace().replica().keeps_time()
+            && !shared.read(|state| state.is_writer)
+            && Instant::now() < deadline
+        {
             sleep(TICK / 10).await;
         }
         self.work.is_stopping.store(true, Ordering::Relaxed);
@@ -168,7 +171,7 @@ impl BackupWork {
     }
 
     fn step(self: &Arc<Self>, role: Role) -> Role {
-        let leads = self.keyspace().keeps_time();
+        let leads = self.keyspace().replica().keeps_time();
         let is_stopping = self.is_stopping.load(Ordering::Relaxed);
         match role {
             Role::Follower if leads && !is_stopping => {

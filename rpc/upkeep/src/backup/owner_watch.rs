@@ -96,7 +96,7 @@ impl OwnerWatch<'_> {
     fn refuse(&self, log: &ClaimLog, timeline: TimelineId, context: &JobContext) -> Result<(), ArchiveError> {
         // The question may be that of the next leader of this very cluster.
         self.work.settled_revision()?;
-        if !self.work.keyspace().keeps_time() || !context.is_wanted() {
+        if !self.work.keyspace().replica().keeps_time() || !context.is_wanted() {
             return Err(ArchiveError::Cancelled);
         }
 

@@ -116,14 +116,14 @@ impl Reviews {
 impl Review {
     fn run(&self) -> Result<bool, ArchiveError> {
         let catalog = self.work.settings.bucket.outline()?.without_empty_objects();
-        let since_ms = self.work.keyspace().wall_ms().saturating_sub(REVIEWED_MS);
+        let since_ms = self.work.keyspace().server().wall_ms().saturating_sub(REVIEWED_MS);
         let outline = catalog.line(self.timeline.id);
         let stored =
             outline.map(|timeline| self.work.objects_of(timeline, timeline.part_since(since_ms))).transpose()?;
         let stored = stored.as_ref();
 
         let current = self.work.settled_revision()?;
-        let pin = self.work.keyspace().hold_changes();
+        let pin = self.work.keyspace().server().hold_changes();
         let resumption = Resumption::of_objects(stored, &self.timeline, &pin, current)?;
         self.report_losses(stored, pin.revision(), since_ms);
         drop(pin);
@@ -153,7 +153,8 @@ impl Review {
     /// Changes from `stored` on can be written again.
     fn report_losses(&self, timeline: Option<&TimelineObjects>, stored: Revision, since_ms: u64) {
         let Some((timeline, settled)) = timeline.zip(self.expected) else { return };
-        let kept_ms = self.keep_ms().map_or(0, |keep_ms| self.work.keyspace().wall_ms().saturating_sub(keep_ms));
+        let kept_ms =
+            self.keep_ms().map_or(0, |keep_ms| self.work.keyspace().server().wall_ms().saturating_sub(keep_ms));
         let losses = self.losses.lock().compare(timeline, settled, stored, kept_ms.max(since_ms));
         for loss in losses {
             match loss {
@@ -183,7 +184,7 @@ impl Review {
 
     fn prune(&self, catalog: &Catalog) -> Result<(), ArchiveError> {
         let Some(keep_ms) = self.keep_ms() else { return Ok(()) };
-        let now_ms = self.work.keyspace().wall_ms();
+        let now_ms = self.work.keyspace().server().wall_ms();
         // A directory has no clock of its own that would contradict a jump ahead.
         let kept_from_ms = self.work.keyspace().server().time_ago_ms(Duration::from_millis(keep_ms));
         let steady_ms = now_ms.min(kept_from_ms.saturating_add(keep_ms));

@@ -34,8 +34,8 @@ impl WriterStart {
         let keyspace = work.keyspace();
         WriterStart {
             work: Arc::clone(work),
-            pin: Some(keyspace.hold_changes()),
-            written_bytes: keyspace.written_bytes(),
+            pin: Some(keyspace.server().hold_changes()),
+            written_bytes: keyspace.server().written_bytes(),
             admission: None,
             backoff: Backoff::default(),
             diverged: None,
@@ -86,7 +86,7 @@ impl WriterStart {
     fn resume(&mut self, admitted: AdmittedTimeline) -> Result<Option<TimelineWriter>, Error> {
         let work = &self.work;
         let timeline = &admitted.timeline;
-        let pin = self.pin.take().unwrap_or_else(|| work.keyspace().hold_changes());
+        let pin = self.pin.take().unwrap_or_else(|| work.keyspace().server().hold_changes());
         let stream = match Resumption::of_objects(admitted.stored.as_ref(), timeline, &pin, admitted.current)? {
             Resumption::Diverged(_) => {
                 self.diverged = Some(timeline.id);

@@ -62,7 +62,7 @@ pub(super) struct TimelineWriter {
 impl TimelineWriter {
     pub(super) fn new(work: &Arc<BackupWork>, admitted: AdmittedTimeline, stream: Option<IncrementalStream>) -> Self {
         let AdmittedTimeline { timeline, catalog, stored, .. } = admitted;
-        let now_ms = work.keyspace().wall_ms();
+        let now_ms = work.keyspace().server().wall_ms();
         let stored = stored.as_ref();
         if let Some(misdating) = stored.and_then(|stored| stored.misdating(now_ms)) {
             error!(%misdating, "times in the backup are wrong; if this clock is right, give --backup-to a new prefix");
@@ -146,7 +146,7 @@ impl TimelineWriter {
 
     /// True once for each backward step of the clock. The admission then decides whether a new timeline begins.
     fn was_clock_set_back(&mut self) -> bool {
-        let is_ahead = self.newest_ms > self.work.keyspace().wall_ms() + Misdating::STEP_MS_MIN;
+        let is_ahead = self.newest_ms > self.work.keyspace().server().wall_ms() + Misdating::STEP_MS_MIN;
         let is_news = !std::mem::replace(&mut self.was_ahead, is_ahead) && is_ahead;
         if is_news {
             warn!("the clock was set back, so the newest objects of the backup are dated in the future");
@@ -165,7 +165,7 @@ impl TimelineWriter {
             self.stream.as_mut().filter(|stream| !awaits_full_snapshot && stream.is_round_due(&now))
         {
             let revision = self.work.keyspace().revision();
-            self.newest_ms = self.work.keyspace().wall_ms().max(self.newest_ms + 1);
+            self.newest_ms = self.work.keyspace().server().wall_ms().max(self.newest_ms + 1);
             stream.begin_round(now, Point { revision, time_ms: self.newest_ms }, false);
         }
     }
@@ -174,12 +174,12 @@ impl TimelineWriter {
     /// before the change and one just after it.
     fn end_round_at_change_of_access(&mut self, now: RoundStart) {
         let keyspace = self.work.keyspace();
-        let seen = Point { revision: keyspace.revision(), time_ms: keyspace.wall_ms() };
+        let seen = Point { revision: keyspace.revision(), time_ms: keyspace.server().wall_ms() };
         let before = std::mem::replace(&mut self.last_seen, seen);
         let Some(stream) = self.stream.as_mut().filter(|stream| stream.misses_change_of_access()) else { return };
 
         let before = Point { time_ms: before.time_ms.max(self.newest_ms + 1), ..before };
-        self.newest_ms = keyspace.wall_ms().max(before.time_ms + 1);
+        self.newest_ms = keyspace.server().wall_ms().max(before.time_ms + 1);
         stream.begin_rounds_around_access(
             now,
             before,
@@ -249,8 +249,8 @@ impl TimelineWriter {
     fn begin_full_snapshot(&mut self, start: RoundStart, memory: MemoryAccount) -> Result<(), storage::Error> {
         let work = Arc::clone(&self.work);
         let ticket = work.shared.read(|state| state.asked.full_snapshot);
-        let written_bytes = work.keyspace().written_bytes();
-        let pin = work.keyspace().hold_changes();
+        let written_bytes = work.keyspace().server().written_bytes();
+        let pin = work.keyspace().server().hold_changes();
         let full_snapshot = FullSnapshotUpload::begin(work.keyspace(), &self.timeline, self.newest_ms + 1)?;
         let end = full_snapshot.end();
         self.newest_ms = end.time_ms;

@@ -97,12 +97,12 @@ impl Keyspace {
             return Ok(plan);
         }
 
-        let view = self.uneven_history();
+        let view = self.server().uneven_history();
         let has_kept_history = view.oldest_retained() < compacted;
         let keeps_history = rule.always_keeps_history
             || match cause {
                 CompactionCause::Client => is_announced(&view, revision)?,
-                CompactionCause::Automatic => self.has_apiserver_compactor()? || has_cluster(&view)?,
+                CompactionCause::Automatic => self.maintenance().has_apiserver_compactor()? || has_cluster(&view)?,
                 CompactionCause::Forget(_) => true,
             };
 
@@ -119,7 +119,7 @@ impl Keyspace {
             // The search may take long, and a view keeps pages of the database file in use.
             drop(view);
             let folders = lock(&self.inner.plaintext).folders(self, revision, rule.keeps_plaintext_secrets, permit)?;
-            plan.add_plaintext(&self.uneven_history(), folders, compacted)?;
+            plan.add_plaintext(&self.server().uneven_history(), folders, compacted)?;
         }
         Ok(plan)
     }
@@ -149,7 +149,7 @@ impl CompactionPlan {
         let CompactionPlan { revision, plaintext, last_step, losses } = self;
         keyspace.inner.hub.wait_for(revision.min(keyspace.revision())).await;
         let send = |command| match &caller {
-            Some(caller) => keyspace.on_behalf_of(caller.clone()).send(command, done),
+            Some(caller) => keyspace.server().on_behalf_of(caller.clone()).send(command, done),
             None => {
                 let sent = keyspace.send(command, done);
                 Pending::new(async move { sent.await.map(Ok) })

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use crate::db::Tombstones;
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::ServerHandle;
 use crate::model::error::Error;
 use crate::model::history::{HistoryGap, OldestRetained};
 use crate::model::permit::ReadPermit;
@@ -71,19 +72,20 @@ impl Keyspace {
     /// A view of the kept history. Without `keep_history` its oldest retained revision is the compacted revision. Only
     /// skipped and forgotten keys lack versions above that revision.
     pub fn history(&self) -> HistoryView {
-        let mut view = self.uneven_history();
+        let mut view = self.server().uneven_history();
         view.retained.of_all_keys = view.oldest_retained_of_all();
         view.retained.gaps.retain(|gap| gap.begins > view.retained.of_all_keys);
         view
     }
+}
 
+impl ServerHandle<'_> {
     /// The same, as far back as any key has kept history. When space is short, the keys that change most lose their
     /// kept history first. Reads below [`HistoryView::oldest_retained_of_all`] leave those keys out, so ask
     /// [`HistoryView::gaps`] for them. A gap that [keeps its deletions](HistoryGap::keeps_deletions) still shows those,
     /// and the version before each.
-    #[doc(hidden)]
-    pub fn uneven_history(&self) -> HistoryView {
-        let head = self.inner.shared.published();
+    pub fn uneven_history(self) -> HistoryView {
+        let head = self.0.inner.shared.published();
         let mut retained = head
             .retention
             .kept()
@@ -94,7 +96,7 @@ impl Keyspace {
             of_all_keys.map(|gap| gap.begins).fold(retained.of_all_keys.max(Revision::FIRST), Revision::max);
         retained.gaps.retain(|gap| gap.begins > retained.of_all_keys);
         HistoryView {
-            keyspace: self.unowned(),
+            keyspace: self.0.unowned(),
             sources: head.sources.clone(),
             oldest_retained_if_quiet: retained.of_all_keys,
             retained,
@@ -121,7 +123,7 @@ impl HistoryView {
             .fold(self.oldest_retained(), Revision::max)
     }
 
-    /// The oldest retained revision of `Keyspace::uneven_history`.
+    /// The oldest retained revision of `uneven_history`.
     pub fn oldest_retained_if_quiet(&self) -> Revision {
         self.oldest_retained_if_quiet
     }

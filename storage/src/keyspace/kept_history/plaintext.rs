@@ -43,11 +43,11 @@ impl PlaintextSearch {
     ) -> Result<Vec<(Revision, Bytes)>, Error> {
         let skipped = keyspace.inner.shared.published().retention.kept().map(|kept| kept.policy.skip.clone());
         let skipped = skipped.unwrap_or_default();
-        while self.step(&keyspace.uneven_history(), upto, &skipped, keeps_secrets)? {
+        while self.step(&keyspace.server().uneven_history(), upto, &skipped, keeps_secrets)? {
             permit.go_on(0)?;
         }
 
-        let view = keyspace.uneven_history();
+        let view = keyspace.server().uneven_history();
         self.found.retain(|folder, last| wholly_dropped_below(&view, folder) < *last);
         let mut folders: Vec<_> = self.found.iter().map(|(folder, last)| (upto.min(*last), folder.clone())).collect();
         folders.sort_unstable();

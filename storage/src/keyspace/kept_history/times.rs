@@ -1,6 +1,7 @@
 //! Finds the revision that was current at a time of day.
 
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::ServerHandle;
 use crate::model::error::Error;
 use crate::model::types::Revision;
 
@@ -14,10 +15,11 @@ impl Keyspace {
         }
         Ok(self.while_open(|| self.inner.shared.view().sources.mark_at(time_ms))?.map(|(_, revision)| revision))
     }
+}
 
+impl ServerHandle<'_> {
     /// The time of day by which the kept history is dated, in milliseconds since 1970.
-    #[doc(hidden)]
-    pub fn wall_ms(&self) -> u64 {
-        self.inner.shared.clock.wall_ms()
+    pub fn wall_ms(self) -> u64 {
+        self.0.inner.shared.clock.wall_ms()
     }
 }

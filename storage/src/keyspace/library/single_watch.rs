@@ -88,7 +88,7 @@ impl Keyspace {
             StartAt::Now => Revision(0),
             StartAt::Revision(start) => Revision(start),
         };
-        let stream = self.watch_stream();
+        let stream = self.server().watch_stream();
         stream.create(spec);
         let answers = stream.take();
         if let Some(WatchMessage::Refused { error, .. }) = answers.first() {

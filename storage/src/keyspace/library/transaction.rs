@@ -111,7 +111,7 @@ impl Keyspace {
         mut work: impl FnMut(&mut Transaction) -> Result<T, E>,
     ) -> Outcome<T, E> {
         // No comparison guards an attempt that writes nothing, so its reads must not be stale.
-        self.caught_up().await?;
+        self.replica().caught_up().await?;
 
         let mut contended = Vec::new();
         for conflicts in 0..=retries_max {

@@ -118,7 +118,7 @@ impl Keyspace {
         mut change: impl FnMut(Option<&KeyValue>) -> Result<Option<Bytes>, E>,
     ) -> Outcome<E> {
         // No comparison guards an update that writes nothing, so its read must not be stale.
-        self.caught_up().await?;
+        self.replica().caught_up().await?;
 
         for conflicts in 0..=retries_max {
             self.wait_for_capacity().await?;

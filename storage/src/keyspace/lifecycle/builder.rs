@@ -170,7 +170,7 @@ impl KeyspaceBuilder {
         let options = self.options.unwrap_or_else(|| Options::for_directory(self.environment.fs.as_ref(), &self.dir));
         let opened = open::open(&self.dir, &options, self.deletion_bytes, &self.environment).map_err(OpenError::of)?;
         let keyspace = Keyspace::new(opened, &self.environment);
-        keyspace.allow_commands_up_to(self.command_bytes);
+        keyspace.server().allow_commands_up_to(self.command_bytes);
         if let KeptHistoryChoice::Replace(policy) = self.history {
             match keyspace.keep_history(policy) {
                 // A full disk must not stop the open: the policy follows when there is space.

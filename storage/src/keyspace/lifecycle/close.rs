@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use crate::engine::queue::QueueEnd;
 use crate::engine::shared::Shared;
+use crate::keyspace::handles::MaintenanceHandle;
 use crate::keyspace::lifecycle::open;
 use crate::keyspace::pending::block_on;
 use crate::keyspace::{Keyspace, KeyspaceInner, KeyspaceOwner};
@@ -34,12 +35,13 @@ impl Keyspace {
     pub async fn failed(&self) -> Error {
         self.inner.shared.failed(Shared::write_failure).await
     }
+}
 
+impl MaintenanceHandle<'_> {
     /// For a server whose own thread has panicked: ends the keyspace, and returns the error that has ended it.
-    #[doc(hidden)]
-    pub fn fail_after_panic(&self) -> Error {
-        self.inner.shared.panicked("server");
-        self.inner.shared.failure().expect("a panic fails the keyspace")
+    pub fn fail_after_panic(self) -> Error {
+        self.0.inner.shared.panicked("server");
+        self.0.inner.shared.failure().expect("a panic fails the keyspace")
     }
 }
 

@@ -20,7 +20,7 @@ use crate::dir::{Directory, Entry, write_atomic};
 use crate::engine::queue::Queued;
 use crate::engine::shared::Shared;
 use crate::fs::{File, FileSystem, HeldHere, HeldLock, OpenMode};
-use crate::keyspace::Keyspace;
+use crate::keyspace::handles::MaintenanceHandle;
 use crate::locks::lock;
 use crate::model::error::Error;
 use crate::model::types::{Position, Revision, WalId};
@@ -365,19 +365,18 @@ fn failure(doing: &str, path: &Path, error: &std::io::Error) -> Error {
     Error::io(format!("{doing} {}", path.display()), error)
 }
 
-impl Keyspace {
+impl MaintenanceHandle<'_> {
     /// Does now what the keyspace does twice a second: checks its files, and records the end of the WAL.
-    #[doc(hidden)]
-    pub fn look_after_files(&self) {
-        let resources = lock(&self.inner.resources);
-        if self.check_open().is_err() {
+    pub fn look_after_files(self) {
+        let resources = lock(&self.0.inner.resources);
+        if self.0.check_open().is_err() {
             return;
         }
 
         let mut monitor = lock(&resources.threads.monitor);
-        monitor.check_once(&self.inner.shared);
+        monitor.check_once(&self.0.inner.shared);
         if monitor.is_settling {
-            monitor.check_once(&self.inner.shared);
+            monitor.check_once(&self.0.inner.shared);
         }
     }
 }

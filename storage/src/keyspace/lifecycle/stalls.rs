@@ -6,6 +6,7 @@ use crate::engine::pauses::BEAT_INTERVAL;
 use crate::engine::shared::Shared;
 use crate::engine::watchdog::DiskWait;
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::MaintenanceHandle;
 use crate::keyspace::lifecycle::timers::Timers;
 use crate::wal::WalRefusal;
 
@@ -16,7 +17,7 @@ impl Keyspace {
     /// Meanwhile a write fails with `OutcomeUnknown` after 7 seconds. If it had begun, it takes effect when the disk
     /// returns, and before any later write. The keyspace then goes on by itself.
     pub fn disk_stall(&self) -> Option<DiskWait> {
-        self.oldest_disk_wait().filter(DiskWait::is_stall)
+        self.maintenance().oldest_disk_wait().filter(DiskWait::is_stall)
     }
 
     /// Why writes fail with `NoSpace` if the system refuses the WAL: it lacks bytes, inodes, a disk quota or
@@ -24,11 +25,12 @@ impl Keyspace {
     pub fn wal_refusal(&self) -> Option<WalRefusal> {
         self.inner.shared.db().value_files().open_files().refusal()
     }
+}
 
+impl MaintenanceHandle<'_> {
     /// The call to the disk that has been running longest, however young it is.
-    #[doc(hidden)]
-    pub fn oldest_disk_wait(&self) -> Option<DiskWait> {
-        self.inner.shared.oldest_disk_wait()
+    pub fn oldest_disk_wait(self) -> Option<DiskWait> {
+        self.0.inner.shared.oldest_disk_wait()
     }
 }
 

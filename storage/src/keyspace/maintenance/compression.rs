@@ -2,6 +2,7 @@
 
 use crate::db::copy::transfer::StatePieces;
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::MaintenanceHandle;
 use crate::model::error::Error;
 use crate::model::types::Position;
 
@@ -29,16 +30,16 @@ impl Keyspace {
             shared.over().or_else(|| head.disk.is_commit_blocked().then_some(Error::NoSpace)).map(Err)
         })
     }
+}
 
+impl MaintenanceHandle<'_> {
     /// The bytes by which the values in the database file are smaller than they were written.
-    #[doc(hidden)]
-    pub fn bytes_saved_by_compression(&self) -> u64 {
-        self.inner.shared.published().sources.db.compression().bytes.saved()
+    pub fn bytes_saved_by_compression(self) -> u64 {
+        self.0.inner.shared.published().sources.db.compression().bytes.saved()
     }
 
-    /// As [`Keyspace::state_pieces`], with all values decoded: for a member without the feature `compressed-values`.
-    #[doc(hidden)]
-    pub fn plain_state_pieces(&self, position: Position) -> Result<StatePieces, Error> {
-        self.state_pieces(position).map(StatePieces::decoded)
+    /// As `state_pieces`, with all values decoded: for a member without the feature `compressed-values`.
+    pub fn plain_state_pieces(self, position: Position) -> Result<StatePieces, Error> {
+        self.0.replica().state_pieces(position).map(StatePieces::decoded)
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::MaintenanceHandle;
 use crate::keyspace::pending::Pending;
 use crate::model::error::Error;
 use crate::model::reply::Shrunk;
@@ -34,17 +35,17 @@ impl Keyspace {
         shared.refuse_maintenance_if_over();
         Pending::new(async move { asked.await.unwrap_or(Err(Error::Stopped)) })
     }
+}
 
+impl MaintenanceHandle<'_> {
     /// The free bytes of the volume, including the ballast. Errors: `Io`.
-    #[doc(hidden)]
-    pub fn free_bytes(&self) -> Result<u64, Error> {
-        self.inner.shared.db().free_bytes()
+    pub fn free_bytes(self) -> Result<u64, Error> {
+        self.0.inner.shared.db().free_bytes()
     }
 
     /// Makes [`Options::memtable_bytes`](crate::Options::memtable_bytes) an upper limit. Below it, the changes in
     /// memory take 25 % of the live data, and at least the standard size. The setting is not stored.
-    #[doc(hidden)]
-    pub fn size_memtable_by_data(&self) {
-        self.inner.shared.memtable_follows_data.store(true, Ordering::Relaxed);
+    pub fn size_memtable_by_data(self) {
+        self.0.inner.shared.memtable_follows_data.store(true, Ordering::Relaxed);
     }
 }

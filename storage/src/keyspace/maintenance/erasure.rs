@@ -56,7 +56,7 @@ impl Keyspace {
     ///
     /// A member gives up the log that it keeps for others, once those that answer have it.
     pub fn erase_forgotten(&self) -> Erasure {
-        if let Err(error) = self.wait_swept(self.status().compacted) {
+        if let Err(error) = self.maintenance().wait_swept(self.status().compacted) {
             return Erasure { rewritten: Err(error.clone()), remains: vec![Remains { files: FileKind::All, error }] };
         }
         let shared = &self.inner.shared;

@@ -1,6 +1,7 @@
 //! The status of a keyspace, and its alarms.
 
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::ServerHandle;
 use crate::keyspace::pending::Pending;
 use crate::model::reply::{Alarm, Status};
 use crate::model::types::Revision;
@@ -27,12 +28,13 @@ impl Keyspace {
             opened: self.inner.opened.clone(),
         }
     }
+}
 
+impl ServerHandle<'_> {
     /// Raises (`true`) or clears an alarm. Replies with the store's revision and whether the alarm was or is raised.
-    #[doc(hidden)]
-    pub fn set_alarm(&self, alarm: Alarm, raised: bool) -> Pending<(Revision, bool)> {
+    pub fn set_alarm(self, alarm: Alarm, raised: bool) -> Pending<(Revision, bool)> {
         let done =
             |reply| if let Reply::Done(revision, concerned) = reply { Some((revision, concerned)) } else { None };
-        self.send(Command::SetAlarm(alarm.member, alarm.kind, raised), done)
+        self.0.send(Command::SetAlarm(alarm.member, alarm.kind, raised), done)
     }
 }

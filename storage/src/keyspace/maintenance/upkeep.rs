@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::engine::slow_writes::SlowWrites;
 use crate::engine::space::DiskCondition;
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::{MaintenanceHandle, ServerHandle};
 use crate::keyspace::pending::Pending;
 use crate::memtable::Memtable;
 use crate::model::error::Error;
@@ -19,16 +20,17 @@ impl Keyspace {
         let db = self.inner.shared.view().sources.db;
         db.verify()
     }
+}
 
+impl MaintenanceHandle<'_> {
     /// Reads about `bytes_max` of the database file and the WAL from the disk, past every cache, and checks them as
     /// `verify` does. Each step goes on where the last one ended, also while data is written, compacted or
     /// defragmented. The caller decides the pace. A flush may wait for one step.
     ///
     /// Errors that end the writes: `Corrupt`, with the file and the location, for more than altered values; `Io`.
     /// Others: `Stopped`, `CorruptAlarm`, and the error that ended the keyspace before.
-    #[doc(hidden)]
-    pub fn scrub_step(&self, bytes_max: usize) -> Pending<ScrubStep> {
-        let shared = &self.inner.shared;
+    pub fn scrub_step(self, bytes_max: usize) -> Pending<ScrubStep> {
+        let shared = &self.0.inner.shared;
         let asked = shared.scrubs.add(bytes_max);
         shared.nudge();
         shared.refuse_maintenance_if_over();
@@ -36,46 +38,42 @@ impl Keyspace {
     }
 }
 
-impl Keyspace {
+impl MaintenanceHandle<'_> {
     /// The limit at which puts are refused: the quota, or less if the volume is small or full.
-    #[doc(hidden)]
-    pub fn data_limit(&self) -> DataLimit {
-        self.inner.shared.published().data_limit()
+    pub fn data_limit(self) -> DataLimit {
+        self.0.inner.shared.published().data_limit()
     }
 
     /// True if this member refuses its clients' puts because its own volume is short, whatever the quota allows. On a
     /// shared log no alarm tells of that, and the other members go on. Takes one lock and touches no file.
-    #[doc(hidden)]
-    pub fn is_volume_short(&self) -> bool {
-        let disk = &self.inner.shared.published().disk;
+    pub fn is_volume_short(self) -> bool {
+        let disk = &self.0.inner.shared.published().disk;
         disk.is_commit_blocked()
             || disk.has(DiskCondition::VolumeShort)
             || (disk.has(DiskCondition::Alarm) && disk.limit().by_volume)
     }
 
     /// How often all writes have had to wait for a flush, because the memory for recent changes was full.
-    #[doc(hidden)]
-    pub fn flush_waits(&self) -> u64 {
-        self.inner.shared.meters.flush_waits.get()
+    pub fn flush_waits(self) -> u64 {
+        self.0.inner.shared.meters.flush_waits.get()
     }
 
     /// The length of those waits together. It grows at least once a second while one lasts.
-    #[doc(hidden)]
-    pub fn flush_wait_time(&self) -> Duration {
-        Duration::from_micros(self.inner.shared.meters.flush_wait_micros.get())
+    pub fn flush_wait_time(self) -> Duration {
+        Duration::from_micros(self.0.inner.shared.meters.flush_wait_micros.get())
     }
 
     /// The slow writes since the last call, if there were any. A write that never reached the WAL does not count.
-    #[doc(hidden)]
-    pub fn take_slow_writes(&self) -> Option<SlowWrites> {
-        self.inner.shared.slow_writes.take()
+    pub fn take_slow_writes(self) -> Option<SlowWrites> {
+        self.0.inner.shared.slow_writes.take()
     }
+}
 
+impl ServerHandle<'_> {
     /// The metrics. Looks at every stream of watches.
-    #[doc(hidden)]
-    pub fn metrics(&self) -> Metrics {
-        let shared = &self.inner.shared;
-        let meters = &self.inner.shared.meters;
+    pub fn metrics(self) -> Metrics {
+        let shared = &self.0.inner.shared;
+        let meters = &self.0.inner.shared.meters;
         let (queued_commands, queued_bytes) = shared.queue.waiting();
         let (written, written_elsewhere) = meters.traffic.read();
         let (active, frozen) = {
@@ -94,7 +92,7 @@ impl Keyspace {
             leases_renewed: meters.leases_renewed.get(),
             leases_expired: meters.leases_expired.get(),
             lease_ttl: meters.lease_ttl.read(),
-            watches: self.inner.hub.watches(),
+            watches: self.0.inner.hub.watches(),
             events_delivered: meters.events_taken.get(),
             queued_commands,
             queued_bytes,

@@ -1,7 +1,7 @@
 //! Estimates the size of a transaction's reply in advance, because an executed transaction cannot be refused.
 
 use crate::engine::shared::View;
-use crate::keyspace::Keyspace;
+use crate::keyspace::handles::ServerHandle;
 use crate::model::error::Error;
 use crate::model::permit::ReadPermit;
 use crate::model::request::{At, Content, KeyRange, Op, RangeRequest, Txn};
@@ -10,12 +10,11 @@ use crate::mvcc::apply::txn::resolve_at;
 use crate::mvcc::read::KEY_VALUE_BYTES;
 use crate::mvcc::read::range::{RangeReader, limit_comes_first};
 
-impl Keyspace {
+impl ServerHandle<'_> {
     /// Estimates an upper bound for the bytes of a transaction's reply, over all branches, at the current revision.
     /// Stops soon after passing `limit`. Blocks on the disk. Errors: the permit's, `Io`, `Corrupt`.
-    #[doc(hidden)]
-    pub fn answer_bytes(&self, txn: &Txn, limit: usize, permit: &dyn ReadPermit) -> Result<usize, Error> {
-        let mut size = AnswerSize { view: self.inner.shared.view(), permit, limit, bytes: 0 };
+    pub fn answer_bytes(self, txn: &Txn, limit: usize, permit: &dyn ReadPermit) -> Result<usize, Error> {
+        let mut size = AnswerSize { view: self.0.inner.shared.view(), permit, limit, bytes: 0 };
         let mut open = vec![txn];
         while let Some(txn) = open.pop() {
             for op in txn.success.iter().chain(&txn.failure) {

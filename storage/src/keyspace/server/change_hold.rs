@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::engine::pins::RevisionPin;
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::ServerHandle;
 use crate::model::change::Change;
 use crate::model::error::Error;
 use crate::model::types::{LeaseId, Revision};
@@ -24,34 +25,30 @@ pub struct ChangeHold {
     pin: Arc<RevisionPin>,
 }
 
-impl Keyspace {
+impl ServerHandle<'_> {
     /// Pins the changes from the compacted revision on.
-    #[doc(hidden)]
-    pub fn hold_changes(&self) -> ChangeHold {
-        let shared = &self.inner.shared;
+    pub fn hold_changes(self) -> ChangeHold {
+        let shared = &self.0.inner.shared;
         let now = shared.clock.monotonic();
         let mut head = shared.published();
         let lowest = head.compacted.max(Revision::FIRST);
-        ChangeHold { keyspace: self.clone(), pin: head.pin_at(lowest, now) }
+        ChangeHold { keyspace: self.0.clone(), pin: head.pin_at(lowest, now) }
     }
 
     /// The TTL of every lease, in seconds.
-    #[doc(hidden)]
-    pub fn lease_ttls(&self) -> BTreeMap<LeaseId, i64> {
-        let shared = &self.inner.shared;
+    pub fn lease_ttls(self) -> BTreeMap<LeaseId, i64> {
+        let shared = &self.0.inner.shared;
         shared.lease_clock.all(shared.clock.monotonic()).into_iter().map(|lease| (lease.id, lease.ttl)).collect()
     }
 
     /// The TTLs of the leases that have ended since the last call; of the latest 4,096 at most.
-    #[doc(hidden)]
-    pub fn take_ended_lease_ttls(&self) -> BTreeMap<LeaseId, i64> {
-        self.inner.shared.lease_clock.take_gone().into_iter().rev().collect()
+    pub fn take_ended_lease_ttls(self) -> BTreeMap<LeaseId, i64> {
+        self.0.inner.shared.lease_clock.take_gone().into_iter().rev().collect()
     }
 
     /// The estimated bytes by which puts have grown the stored data since the keyspace was opened.
-    #[doc(hidden)]
-    pub fn written_bytes(&self) -> u64 {
-        let meters = &self.inner.shared.meters;
+    pub fn written_bytes(self) -> u64 {
+        let meters = &self.0.inner.shared.meters;
         meters.put_bytes.get() + meters.puts.get() * CHANGE_OVERHEAD_BYTES
     }
 }
@@ -82,7 +79,7 @@ impl ChangeHold {
         Ok(())
     }
 
-    /// As `Keyspace::stored_changes`, but no change is missing. Errors: `Compacted`, also if `from` lies below the
+    /// As `stored_changes`, but no change is missing. Errors: `Compacted`, also if `from` lies below the
     /// pin; `Io`, `Corrupt`.
     pub fn changes(&self, from: Revision, upto: Revision, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
         if from < self.revision() {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::db::DbReader;
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::ServerHandle;
 use crate::model::error::Error;
 use crate::model::request::{KeyRange, RangeEnd};
 use crate::model::types::RevisionPair;
@@ -53,13 +54,6 @@ impl KeySize {
 }
 
 impl Keyspace {
-    /// The sizes of the first keys of a range, as they are now. It takes a few milliseconds, and blocks on the disk.
-    /// Errors: `Io`, `Corrupt`, `Stopped`.
-    #[doc(hidden)]
-    pub fn key_sizes(&self, range: &KeyRange) -> Result<KeySizes, Error> {
-        self.while_open(|| self.weigh_keys(range))
-    }
-
     fn weigh_keys(&self, range: &KeyRange) -> Result<KeySizes, Error> {
         let sources = self.inner.shared.published().sources.clone();
         let start = range.start.bytes();
@@ -87,6 +81,14 @@ impl Keyspace {
             }
         }
         Ok(KeySizes { keys: sizes.into_iter().collect(), next })
+    }
+}
+
+impl ServerHandle<'_> {
+    /// The sizes of the first keys of a range, as they are now. It takes a few milliseconds, and blocks on the disk.
+    /// Errors: `Io`, `Corrupt`, `Stopped`.
+    pub fn key_sizes(self, range: &KeyRange) -> Result<KeySizes, Error> {
+        self.0.while_open(|| self.0.weigh_keys(range))
     }
 }
 

@@ -7,6 +7,7 @@
 use std::fmt;
 
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::ServerHandle;
 use crate::keyspace::server::listing::{Entry, Listing};
 use crate::model::error::Error;
 use crate::model::permit::{ReadPermit, ToTheEnd};
@@ -42,16 +43,15 @@ struct WholeList {
     values: bool,
 }
 
-impl Keyspace {
+impl ServerHandle<'_> {
     /// Reads a range like `list_with`, with about `window_bytes` of memory for its keys. The returned listing has the
     /// first keys. If more follow, `announce` is called with each of them in order, and the [`ListingRest`] reads them
     /// again.
     ///
     /// A request with a limit, a filter, or an order other than ascending keys gets all its keys in the listing.
     /// Errors: `Compacted`, `Future`, those of `permit`.
-    #[doc(hidden)]
     pub fn list_long(
-        &self,
+        self,
         request: &RangeRequest,
         window_bytes: usize,
         permit: &dyn ReadPermit,
@@ -61,12 +61,12 @@ impl Keyspace {
             return Ok((self.list_with(request, permit)?, None));
         }
 
-        self.check_open()?;
+        self.0.check_open()?;
         failpoint!(Read, Err);
-        self.inner.shared.meters.ranges.add(1);
+        self.0.inner.shared.meters.ranges.add(1);
 
-        let view = self.inner.shared.view_at(request.at)?;
-        let reader = self.reader(&view, request.at, permit);
+        let view = self.0.inner.shared.view_at(request.at)?;
+        let reader = self.0.reader(&view, request.at, permit);
         let (first, rest) = reader.window(&request.range, window_bytes)?;
         let mut whole = WholeList {
             revision: view.current,

@@ -13,6 +13,7 @@ use crate::engine::maintain::scrub::ScrubRun;
 use crate::engine::space::{Limits, WalKind};
 use crate::fs::Ballast;
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::ReplicaHandle;
 use crate::keyspace::leases::done;
 use crate::keyspace::lifecycle::{open, wal_end};
 use crate::keyspace::pending::{Pending, block_on};
@@ -28,11 +29,10 @@ use crate::mvcc::apply::recovery::RecoveredState;
 use crate::mvcc::apply::{State, raise};
 use crate::wal::{LocalWal, TERM_WRITER, ValueFiles, Wal};
 
-impl Keyspace {
+impl ReplicaHandle<'_> {
     /// As `barrier`, without blocking. On a shared log it waits as long as there is no quorum.
-    #[doc(hidden)]
-    pub fn caught_up(&self) -> Pending<()> {
-        let keyspace = self.unowned();
+    pub fn caught_up(self) -> Pending<()> {
+        let keyspace = self.0.unowned();
         Pending::new(async move {
             let shared = &keyspace.inner.shared;
             // A closed member applies nothing, so it does not ask the leader.
@@ -47,31 +47,27 @@ impl Keyspace {
     }
 
     /// True if this keyspace renews and expires leases: it is alone, or leads and has applied the start of its term.
-    #[doc(hidden)]
-    pub fn keeps_time(&self) -> bool {
-        self.inner.shared.keeps_time()
+    pub fn keeps_time(self) -> bool {
+        self.0.inner.shared.keeps_time()
     }
 
     /// True if a client has raised this alarm. Such an alarm never ends by itself.
-    #[doc(hidden)]
-    pub fn is_alarm_asked_for(&self, alarm: Alarm) -> bool {
-        self.inner.shared.published().alarms_asked_for.contains(&alarm)
+    pub fn is_alarm_asked_for(self, alarm: Alarm) -> bool {
+        self.0.inner.shared.published().alarms_asked_for.contains(&alarm)
     }
 
     /// Clears the NOSPACE that a member has raised by itself, and none that an operator has. Replies whether there was
     /// one.
-    #[doc(hidden)]
-    pub fn clear_shortage_of(&self, member: MemberId) -> Pending<bool> {
-        self.send(Command::OutOfSpace(member, false), |reply| done(reply).map(|(_, was_raised)| was_raised))
+    pub fn clear_shortage_of(self, member: MemberId) -> Pending<bool> {
+        self.0.send(Command::OutOfSpace(member, false), |reply| done(reply).map(|(_, was_raised)| was_raised))
     }
 
     /// The whole state at `position` or later, for [`MemberDirectory::receive`]. Blocks until the position is applied
     /// and flushed. Errors: as `flush`.
-    #[doc(hidden)]
-    pub fn state_pieces(&self, position: Position) -> Result<StatePieces, Error> {
-        let shared = &self.inner.shared;
+    pub fn state_pieces(self, position: Position) -> Result<StatePieces, Error> {
+        let shared = &self.0.inner.shared;
         block_on(shared.applied_up_to(position))?;
-        self.flush()?;
+        self.0.flush()?;
         Ok(StatePieces::new(shared.view().sources.db))
     }
 }

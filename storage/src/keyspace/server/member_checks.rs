@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::engine::fingerprints::Fingerprint;
-use crate::keyspace::Keyspace;
+use crate::keyspace::handles::ReplicaHandle;
 use crate::keyspace::pending::Pending;
 use crate::locks::lock;
 use crate::model::error::Error;
@@ -28,13 +28,12 @@ pub struct KeySample {
     pub next: Option<Key>,
 }
 
-impl Keyspace {
+impl ReplicaHandle<'_> {
     /// Reads up to 256 keys or about 256 KiB, from `first` on, at a revision. Blocks on the disk. Errors: `Compacted`,
     /// `Future`, `Corrupt`, `Io`.
-    #[doc(hidden)]
-    pub fn sample_keys(&self, first: Key, revision: Revision) -> Result<KeySample, Error> {
+    pub fn sample_keys(self, first: Key, revision: Revision) -> Result<KeySample, Error> {
         // Not `view_at`: an early compaction need not spare this read.
-        let view = self.inner.shared.view();
+        let view = self.0.inner.shared.view();
         check_at(At::Revision(revision.0), view.compacted, view.current)?;
         let sources = &view.sources;
         let at = RevisionPair::last_of(revision);
@@ -62,23 +61,20 @@ impl Keyspace {
 
     /// The state after the frame at `position`, which is equal on all sound members. `None` on a single node, and for
     /// a position that is not among the last 16,384 of this process.
-    #[doc(hidden)]
-    pub fn fingerprint(&self, position: Position) -> Option<Fingerprint> {
-        lock(&self.inner.shared.sequencer.agreement()?.fingerprints).at(position)
+    pub fn fingerprint(self, position: Position) -> Option<Fingerprint> {
+        lock(&self.0.inner.shared.sequencer.agreement()?.fingerprints).at(position)
     }
 
     /// A sum over the keys, values and numbers of all changes after one position and up to another. `None` unless both
-    /// have a [fingerprint](Keyspace::fingerprint).
-    #[doc(hidden)]
-    pub fn changes_sum(&self, after: Position, upto: Position) -> Option<u64> {
-        lock(&self.inner.shared.sequencer.agreement()?.fingerprints).changes_between(after, upto)
+    /// have a [fingerprint](Self::fingerprint).
+    pub fn changes_sum(self, after: Position, upto: Position) -> Option<u64> {
+        lock(&self.0.inner.shared.sequencer.agreement()?.fingerprints).changes_between(after, upto)
     }
 
     /// Resolves when a frame shows that its writer has another log than this member. Only a quorum can tell which of
     /// the two is wrong. A single node never gets such a frame.
-    #[doc(hidden)]
-    pub fn divergence_seen(&self) -> Pending<()> {
-        let agreement = self.inner.shared.sequencer.agreement().map(Arc::clone);
+    pub fn divergence_seen(self) -> Pending<()> {
+        let agreement = self.0.inner.shared.sequencer.agreement().map(Arc::clone);
         Pending::new(async move {
             match agreement {
                 Some(agreement) => agreement.divergence.notified().await,
@@ -89,10 +85,9 @@ impl Keyspace {
     }
 
     /// Says whether the other members with free space are no quorum. While that holds, a
-    /// [short volume](Keyspace::is_volume_short) here raises NOSPACE, so that no member takes puts.
-    #[doc(hidden)]
-    pub fn set_volume_needed(&self, is_needed: bool) {
-        let shared = &self.inner.shared;
+    /// short volume here raises NOSPACE, so that no member takes puts.
+    pub fn set_volume_needed(self, is_needed: bool) {
+        let shared = &self.0.inner.shared;
         let Some(agreement) = shared.sequencer.agreement() else { return };
         if agreement.is_volume_needed.swap(is_needed, Ordering::Relaxed) != is_needed {
             shared.wake_maintenance();
@@ -100,9 +95,8 @@ impl Keyspace {
     }
 
     /// True while this member cannot apply the frames of the others, because its memory and its volume are full.
-    #[doc(hidden)]
-    pub fn lacks_room_to_follow(&self) -> bool {
-        let agreement = self.inner.shared.sequencer.agreement();
+    pub fn lacks_room_to_follow(self) -> bool {
+        let agreement = self.0.inner.shared.sequencer.agreement();
         agreement.is_some_and(|agreement| agreement.lacks_space.load(Ordering::Relaxed))
     }
 }

@@ -16,5 +16,5 @@ pub(crate) mod long_listing;
 pub(crate) mod member;
 pub(crate) mod member_checks;
 pub(crate) mod on_behalf;
-pub(crate) mod server_handle;
+mod server_handle;
 pub(crate) mod space_use;

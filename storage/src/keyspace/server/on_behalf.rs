@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use crate::keyspace::Keyspace;
 use crate::keyspace::committed::Committed;
+use crate::keyspace::handles::ServerHandle;
 use crate::keyspace::kept_history::compaction_plan::CompactionPlan;
 use crate::keyspace::leases::{done, granted};
 use crate::keyspace::pending::Pending;
@@ -31,24 +32,21 @@ pub struct OnBehalf<'a> {
     caller: Caller,
 }
 
-impl Keyspace {
+impl<'a> ServerHandle<'a> {
     /// The current users and roles.
-    #[doc(hidden)]
-    pub fn access(&self) -> Arc<Access> {
-        self.inner.shared.access.borrow().clone()
+    pub fn access(self) -> Arc<Access> {
+        self.0.inner.shared.access.borrow().clone()
     }
 
     /// Resolves when the users and roles are no longer `known`.
-    #[doc(hidden)]
-    pub async fn access_changed(&self, known: &Arc<Access>) {
-        // The sender lives as long as `self`.
-        drop(self.inner.shared.access.subscribe().wait_for(|now| !Arc::ptr_eq(now, known)).await);
+    pub async fn access_changed(self, known: &Arc<Access>) {
+        // The sender lives as long as `self.0`.
+        drop(self.0.inner.shared.access.subscribe().wait_for(|now| !Arc::ptr_eq(now, known)).await);
     }
 
     /// Begins a write for a caller. The write is denied even if the permission is revoked while it is queued.
-    #[doc(hidden)]
-    pub fn on_behalf_of(&self, caller: Caller) -> OnBehalf<'_> {
-        OnBehalf { keyspace: self, caller }
+    pub fn on_behalf_of(self, caller: Caller) -> OnBehalf<'a> {
+        OnBehalf { keyspace: self.0, caller }
     }
 }
 
@@ -84,7 +82,7 @@ impl OnBehalf<'_> {
     /// Raises the revision to that of a recovery from `seen`, which also covers what another store has written since
     /// `seen`. It compacts nothing. All members must know `Command::Bump`. Needs the role `root`.
     pub fn bump_revision(self, seen: Revision) -> Pending<Judged<Revision>> {
-        let to = RecoveredState { revision: seen, time_ms: 0 }.raised(self.keyspace.wall_ms());
+        let to = RecoveredState { revision: seen, time_ms: 0 }.raised(self.keyspace.server().wall_ms());
         self.send(Command::Bump((to.0 / BUMP_UNIT + 1).saturating_mul(BUMP_UNIT)), revision)
     }
 
@@ -97,7 +95,7 @@ impl OnBehalf<'_> {
     pub fn lease_grant(self, id: Option<LeaseId>, ttl_seconds: i64) -> Pending<Judged<LeaseGrantReply>> {
         let caller = self.caller;
         self.keyspace.grant_by(id, ttl_seconds, move |keyspace, grant| {
-            keyspace.on_behalf_of(caller.clone()).send(grant, granted)
+            keyspace.server().on_behalf_of(caller.clone()).send(grant, granted)
         })
     }
 
@@ -109,7 +107,7 @@ impl OnBehalf<'_> {
     /// Checks that the caller may renew a lease, which needs write permission for all of its keys. Blocks on the disk.
     pub fn check_keep_alive(self, id: LeaseId) -> Result<Judged<()>, Error> {
         let sources = self.keyspace.inner.shared.view().sources;
-        let access = self.keyspace.access();
+        let access = self.keyspace.server().access();
         match access.check_named(&self.caller) {
             Ok(()) => permissions::lease_writable(&access, &sources, &self.caller, id),
             refused => Ok(refused),
@@ -144,9 +142,9 @@ impl OnBehalf<'_> {
         let caller = self.caller;
         Pending::new(async move {
             // The permission may just have been granted through another member. Catch up, and check again.
-            keyspace.caught_up().await?;
-            match permissions::without_leases(&keyspace.access(), &caller, &command) {
-                Ok(()) => keyspace.on_behalf_of(caller).queue(command, effort_max, pick).await,
+            keyspace.replica().caught_up().await?;
+            match permissions::without_leases(&keyspace.server().access(), &caller, &command) {
+                Ok(()) => keyspace.server().on_behalf_of(caller).queue(command, effort_max, pick).await,
                 Err(refusal) => Ok(Err(refusal)),
             }
         })

@@ -1,4 +1,4 @@
-//! The calls that only a server makes on a keyspace.
+//! What a server sets and asks beside its clients' requests: recovery, the compaction rule, lost files and the clock.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::{DiskCondition, offer_space};
 use crate::engine::watch::WatchStream;
-use crate::keyspace::Keyspace;
+use crate::keyspace::handles::ServerHandle;
 use crate::keyspace::kept_history::compaction_plan::{CompactionCause, CompactionPlan, CompactionRule};
 use crate::keyspace::leases::done;
 use crate::keyspace::pending::Pending;
@@ -19,19 +19,6 @@ use crate::mvcc::apply::recovery::RecoveredState;
 use crate::mvcc::apply::time::ClockCorrection;
 use crate::wal::DirectoryLoss;
 
-/// The calls that only a server makes on a keyspace, from `keyspace.server()`. Older calls of this kind are hidden
-/// methods of [`Keyspace`].
-#[derive(Clone, Copy, Debug)]
-pub struct ServerHandle<'a>(&'a Keyspace);
-
-impl Keyspace {
-    /// The calls that only a server makes.
-    #[doc(hidden)]
-    pub fn server(&self) -> ServerHandle<'_> {
-        ServerHandle(self)
-    }
-}
-
 impl ServerHandle<'_> {
     /// For the server of a single node. A write times out also on a sound disk, unless it deletes a range or a lease.
     /// One that has not begun after a second is dropped if its outcome was polled and then dropped.
@@ -39,17 +26,15 @@ impl ServerHandle<'_> {
         self.0.inner.shared.write_timeouts.serve_clients();
     }
 
-    /// As [`Keyspace::watch_stream`]. From now on, the committer may run the wakers of watches, so none may block.
-    #[doc(hidden)]
-    pub fn watch_stream(self) -> WatchStream {
+    /// As `watch_stream`. From now on, the committer may run the wakers of watches, so none may block.
+    pub fn nonblocking_watch_stream(self) -> WatchStream {
         self.0.inner.hub.wakers_never_block.store(true, Ordering::Relaxed);
-        self.0.watch_stream()
+        self.watch_stream()
     }
 
     /// Logs the raise of the revision, if a recovery has asked for one. Replies with the new revision.
     ///
     /// A server calls this when it has caught up, and before it serves. Blocks as `plan_compaction` does.
-    #[doc(hidden)]
     pub fn raise_revision(self) -> Option<Pending<Revision>> {
         let head = self.0.inner.shared.published();
         let recovered = head.pending_raise?;
@@ -59,7 +44,6 @@ impl ServerHandle<'_> {
     }
 
     /// The same for a single node whose database file may have no mark.
-    #[doc(hidden)]
     pub fn force_raise(self) -> Pending<Revision> {
         let head = self.0.inner.shared.published();
         let recovered = head.pending_raise;
@@ -121,7 +105,6 @@ impl ServerHandle<'_> {
     }
 
     /// True while the volume lacks the space for half of the ballast.
-    #[doc(hidden)]
     pub fn is_ballast_short(self) -> bool {
         self.0.inner.shared.published().disk.has(DiskCondition::BallastShort)
     }
@@ -131,7 +114,7 @@ impl ServerHandle<'_> {
         self.0.inner.shared.db().verdict().check_writable().is_err()
     }
 
-    /// As [`Keyspace::failed`], for a server, which goes on with a keyspace that is read-only.
+    /// As [`Keyspace::failed`](crate::Keyspace::failed), for a server, which goes on with a keyspace that is read-only.
     pub async fn failed_to_serve(self) -> Error {
         self.0.inner.shared.failed(Shared::failure).await
     }
@@ -142,7 +125,6 @@ impl ServerHandle<'_> {
     }
 
     /// What has become of that directory, as of half a second ago.
-    #[doc(hidden)]
     pub fn kind_of_directory_loss(self) -> Option<DirectoryLoss> {
         self.0.inner.shared.db().value_files().open_files().kind_of_loss()
     }
@@ -153,13 +135,11 @@ impl ServerHandle<'_> {
     }
 
     /// The last correction of the kept history's times since the previous call.
-    #[doc(hidden)]
     pub fn take_clock_correction(self) -> Option<ClockCorrection> {
         self.0.inner.shared.published().clock_correction.take()
     }
 
     /// True while a clock that was behind at a start has time to be corrected.
-    #[doc(hidden)]
     pub fn doubts_clock(self) -> bool {
         let shared = &self.0.inner.shared;
         let time = shared.published().time;
@@ -170,7 +150,6 @@ impl ServerHandle<'_> {
 
     /// What the wall clock showed `age` ago, in milliseconds since 1970. A jump ahead does not count as time that has
     /// passed, and downtime counts only once a clock that was ahead at boot has had time to be corrected.
-    #[doc(hidden)]
     pub fn time_ago_ms(self, age: Duration) -> u64 {
         self.0.inner.shared.wall_clock.confirmed_time_ago_ms(age)
     }

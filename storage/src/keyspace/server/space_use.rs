@@ -4,6 +4,7 @@ use storage_types::SpaceUse;
 
 use crate::engine::space::COMPACTOR_KEY;
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::MaintenanceHandle;
 use crate::model::error::Error;
 use crate::model::history::HistoryLoss;
 use crate::model::types::{Revision, RevisionPair};
@@ -20,10 +21,19 @@ pub struct RefusedPuts {
 }
 
 impl Keyspace {
+    /// Lets those puts wait for a compaction that need no more than `bytes` from it.
+    pub(crate) fn expect_gain(&self, bytes: u64) {
+        let shared = &self.inner.shared;
+        if std::mem::replace(&mut shared.published().retention.compactable, bytes) != bytes {
+            shared.queue.poke();
+        }
+    }
+}
+
+impl MaintenanceHandle<'_> {
     /// What fills the store. Takes one lock and touches no file.
-    #[doc(hidden)]
-    pub fn space_use(&self) -> SpaceUse {
-        let head = self.inner.shared.published();
+    pub fn space_use(self) -> SpaceUse {
+        let head = self.0.inner.shared.published();
         let mut space = SpaceUse::default();
         space.limit = head.data_limit();
         space.used_bytes = head.used_bytes();
@@ -34,9 +44,8 @@ impl Keyspace {
     }
 
     /// The figures of the puts that were refused since the last call, or that would be refused now.
-    #[doc(hidden)]
-    pub fn take_refused_puts(&self) -> Option<RefusedPuts> {
-        let mut head = self.inner.shared.published();
+    pub fn take_refused_puts(self) -> Option<RefusedPuts> {
+        let mut head = self.0.inner.shared.published();
         let to_resume =
             (head.disk.awaits_useful_space() || head.disk.is_commit_blocked()).then(|| head.disk.resume_margin());
         let wanted = head.disk.record_refusal_logged().max(to_resume)?;
@@ -52,51 +61,37 @@ impl Keyspace {
     }
 
     /// The bytes of the volume that other programs' files take, and its size.
-    #[doc(hidden)]
-    pub fn foreign_bytes(&self) -> (u64, u64) {
-        let disk = &self.inner.shared.published().disk;
+    pub fn foreign_bytes(self) -> (u64, u64) {
+        let disk = &self.0.inner.shared.published().disk;
         (disk.sizes().total.saturating_sub(disk.sizes().available), disk.sizes().total)
     }
 
     /// While this is true, a put for which no kept history can make space waits for a compaction, and is not refused.
     /// So the caller must watch [`SpaceUse::writes_wait`], and then either compact or pass false.
-    #[doc(hidden)]
-    pub fn expect_compaction(&self, is_expected: bool) {
-        self.expect_gain(if is_expected { u64::MAX } else { 0 });
-    }
-
-    /// Lets those puts wait for a compaction that need no more than `bytes` from it.
-    pub(crate) fn expect_gain(&self, bytes: u64) {
-        let shared = &self.inner.shared;
-        if std::mem::replace(&mut shared.published().retention.compactable, bytes) != bytes {
-            shared.queue.poke();
-        }
+    pub fn expect_compaction(self, is_expected: bool) {
+        self.0.expect_gain(if is_expected { u64::MAX } else { 0 });
     }
 
     /// Adds up the stored bytes that the flushed changes after `behind` and up to `upto` have replaced or deleted.
     /// Takes one bounded step, and also returns the revision that it reached. Blocks on the disk. Errors: `Io`.
-    #[doc(hidden)]
-    pub fn bytes_replaced(&self, behind: Revision, upto: Revision) -> Result<(u64, Revision), Error> {
-        self.inner.shared.view().sources.db.bytes_replaced(behind, upto)
+    pub fn bytes_replaced(self, behind: Revision, upto: Revision) -> Result<(u64, Revision), Error> {
+        self.0.inner.shared.view().sources.db.bytes_replaced(behind, upto)
     }
 
     /// True if the compactor of a Kubernetes apiserver uses this store: its key exists, or has a watch of its own.
     /// Blocks on the disk. Errors: `Io`, `Corrupt`.
-    #[doc(hidden)]
-    pub fn has_apiserver_compactor(&self) -> Result<bool, Error> {
-        let newest = self.inner.shared.view().sources.get_live(COMPACTOR_KEY, RevisionPair::MAX)?;
-        Ok(newest.is_some() || self.inner.hub.is_watched(COMPACTOR_KEY))
+    pub fn has_apiserver_compactor(self) -> Result<bool, Error> {
+        let newest = self.0.inner.shared.view().sources.get_live(COMPACTOR_KEY, RevisionPair::MAX)?;
+        Ok(newest.is_some() || self.0.inner.hub.is_watched(COMPACTOR_KEY))
     }
 
     /// The lowest revision from `from` on that a watch has yet to read from stored data.
-    #[doc(hidden)]
-    pub fn oldest_awaited(&self, from: Revision) -> Option<Revision> {
-        self.inner.hub.oldest_awaited(from)
+    pub fn oldest_awaited(self, from: Revision) -> Option<Revision> {
+        self.0.inner.hub.oldest_awaited(from)
     }
 
     /// The kept history that was dropped before its time since the last call, oldest first.
-    #[doc(hidden)]
-    pub fn take_history_losses(&self) -> Vec<HistoryLoss> {
-        self.inner.shared.published().retention.losses.take()
+    pub fn take_history_losses(self) -> Vec<HistoryLoss> {
+        self.0.inner.shared.published().retention.losses.take()
     }
 }

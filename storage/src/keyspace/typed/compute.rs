@@ -109,7 +109,7 @@ impl<T: Send + 'static> Objects<T> {
 
         ObjectFuture(Box::pin(async move {
             // No comparison guards an error of the closure, so its read must not be stale.
-            keyspace.caught_up().await.map_err(ObjectError::Store)?;
+            keyspace.replica().caught_up().await.map_err(ObjectError::Store)?;
 
             let key = codec.key(&name);
             for _ in 0..ATTEMPTS_MAX {

@@ -1,7 +1,7 @@
 //! Users, roles and permissions (RBAC), with etcd's rules.
 //!
 //! They are part of the logged state, beside the keys. The methods of [`Keyspace`](crate::Keyspace) act for its owner,
-//! and check nothing. `Keyspace::on_behalf_of` writes for a [`Caller`], and checks each write against the roles at its
+//! and check nothing. `on_behalf_of` writes for a [`Caller`], and checks each write against the roles at its
 //! position in the WAL. [`Access::rights`] authorizes reads. Passwords and tokens are the server's job.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! The counters and histograms of a keyspace. The working threads update them, and `Keyspace::metrics` reads them.
+//! The counters and histograms of a keyspace. The working threads update them, and `metrics` reads them.
 
 mod histogram;
 mod traffic;

@@ -26,12 +26,12 @@ impl SnapshotOrigin {
         let state = SavedState {
             cluster: status.cluster,
             member: status.member,
-            created_ms: keyspace.wall_ms(),
+            created_ms: keyspace.server().wall_ms(),
             revision: head.revision,
             compacted: head.compacted,
             leases: shared.lease_clock.all(shared.clock.monotonic()).into_iter().map(imported).collect(),
             alarms: head.alarms_asked_for.clone(),
-            access: keyspace.access(),
+            access: keyspace.server().access(),
         };
         (SnapshotOrigin::Open(keyspace.clone(), Some(head.pin(shared.clock.monotonic()))), state, head.sources.clone())
     }

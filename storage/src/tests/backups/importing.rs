@@ -106,7 +106,7 @@ fn every_revision_reads_as_it_did_and_the_next_change_gets_the_next_one() {
             keyspace.close().unwrap();
             drop(keyspace);
             let keyspace = machine.open().unwrap();
-            keyspace.wait_swept(Revision(compacted)).unwrap();
+            keyspace.maintenance().wait_swept(Revision(compacted)).unwrap();
             keyspace.verify().unwrap();
             assert_eq!(all_at(&keyspace, made.revision.0), all_at(&original, made.revision.0));
         }

@@ -33,19 +33,19 @@ fn alarms_and_the_times_of_revisions_come_back() {
         let compacted = if seed % 2 == 0 { keyspace.revision().0 / 2 } else { -1 };
         if compacted > 0 {
             keyspace.compact(compacted).wait().unwrap();
-            keyspace.wait_swept(Revision(compacted)).unwrap();
+            keyspace.maintenance().wait_swept(Revision(compacted)).unwrap();
         }
         let (own, other) = (keyspace.status().member, MemberId(0x77));
         let alarms = [(own, AlarmKind::NoSpace), (other, AlarmKind::NoSpace)];
         let alarms = alarms.map(|(member, kind)| Alarm { member, kind });
         for alarm in alarms {
-            keyspace.set_alarm(alarm, true).wait().unwrap();
+            keyspace.server().set_alarm(alarm, true).wait().unwrap();
         }
         let revision = keyspace.revision();
         let now = machine.clock.wall_ms();
         let stream = keyspace.snapshot().in_steps_of(2000);
         for alarm in alarms {
-            keyspace.set_alarm(alarm, false).wait().unwrap();
+            keyspace.server().set_alarm(alarm, false).wait().unwrap();
         }
         let taken = chunks(stream, || write(&keyspace, 3)).unwrap().concat();
         let file = machine_with(&taken, seed + 100);

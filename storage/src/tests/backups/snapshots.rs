@@ -57,7 +57,7 @@ impl Busy {
         let compactable = (upto.0 - compacted).max(0) as u64;
         let target = compacted + self.rng.below(compactable.min(most) + 1) as i64;
         if self.keyspace.compact(target).wait().is_ok() && self.rng.below(2) == 0 {
-            self.keyspace.wait_swept(Revision(target)).unwrap();
+            self.keyspace.maintenance().wait_swept(Revision(target)).unwrap();
         }
     }
 }
@@ -150,7 +150,7 @@ fn a_bump_hides_every_revision_from_before_and_keeps_what_keys_say() {
     assert_eq!(all_at(&keyspace, raised.0).unwrap(), now);
     for asked in [1, revision.0, revision.0 + 1, raised.0 - 1] {
         assert_eq!(all_at(&keyspace, asked), Err(Error::Compacted { asked, compacted: raised.0 }));
-        let stream = keyspace.watch_stream();
+        let stream = keyspace.server().watch_stream();
         stream.create(WatchSpec { start: StartAt::Revision(asked), ..WatchSpec::new(KeyRange::all()) });
         let mut refused = false;
         while !refused {
@@ -174,7 +174,7 @@ fn a_bump_hides_every_revision_from_before_and_keeps_what_keys_say() {
     assert_eq!(reply.revision, raised.next());
     let swapped = get(&keyspace, &name).unwrap();
     assert_eq!((swapped.create_revision, swapped.version), (last.create_revision, last.version + 1));
-    keyspace.wait_swept(raised).unwrap();
+    keyspace.maintenance().wait_swept(raised).unwrap();
     keyspace.verify().unwrap();
     for wrong in [-1, i64::MAX] {
         let refused = opened(&machine).unwrap().restore(Path::new("/other"), wrong, &small(), &machine.environment());
@@ -260,11 +260,11 @@ fn compaction_ends_a_stalled_snapshot_and_waits_for_one_that_moves() {
     machine.clock.advance(31_000);
     let mut taken: Vec<Bytes> = (0..3).map(|_| moving.next_piece().unwrap().unwrap()).collect();
     keyspace.compact(61).wait().unwrap();
-    keyspace.wait_swept(Revision(41)).unwrap();
+    keyspace.maintenance().wait_swept(Revision(41)).unwrap();
     taken.extend(chunks(moving, || ()).unwrap());
     let copy = restored(&machine_with(&taken.concat(), 2), 0).unwrap();
     assert_eq!(all_at(&copy, 41).unwrap(), expected);
-    keyspace.wait_swept(Revision(61)).unwrap();
+    keyspace.maintenance().wait_swept(Revision(61)).unwrap();
     assert_eq!(chunks(stalled, || ()), Err(Error::Compacted { asked: 21, compacted: 61 }));
 }
 
@@ -291,8 +291,8 @@ fn a_closed_directory_gives_the_snapshot_of_its_last_moment() {
         let copy = machine_with(&chunks(stream, || ()).unwrap().concat(), 99);
         assert_eq!(picture(&restored(&copy, 0).unwrap()), picture(&busy.keyspace));
         // The file has no version that the sweep would drop.
-        busy.keyspace.wait_swept(busy.keyspace.revision()).unwrap();
-        let stored = busy.keyspace.stored_changes(Revision(0), busy.keyspace.revision(), usize::MAX).unwrap();
+        busy.keyspace.maintenance().wait_swept(busy.keyspace.revision()).unwrap();
+        let stored = busy.keyspace.server().stored_changes(Revision(0), busy.keyspace.revision(), usize::MAX).unwrap();
         assert_eq!(opened(&copy).unwrap().info().versions, stored.len() as u64);
     }
 }
@@ -306,7 +306,7 @@ mod slow {
         let largest = LARGE_COMMAND_BYTES_MAX - 100;
         let value = Bytes::from(vec![7; size(17 << 20, largest, largest)]);
         let keyspace = Machine::new(1).open().unwrap();
-        keyspace.allow_commands_up_to(LARGE_COMMAND_BYTES_MAX);
+        keyspace.server().allow_commands_up_to(LARGE_COMMAND_BYTES_MAX);
         keyspace.put(put("large", value.clone())).wait().unwrap();
         let copy = restored(&machine_with(&whole(&keyspace), 2), 0).unwrap();
         assert!(get(&copy, "large").unwrap().value == value);
@@ -370,7 +370,7 @@ mod slow {
                 busy.steps(10);
                 if seed % 10 == 9 {
                     drop(busy.keyspace.compact(busy.keyspace.revision().0).wait());
-                    busy.keyspace.wait_swept(before.revision).unwrap();
+                    busy.keyspace.maintenance().wait_swept(before.revision).unwrap();
                 } else {
                     busy.compact(before.revision, 6);
                 }

@@ -44,7 +44,7 @@ fn a_damaged_old_version_is_swept_like_any_other() {
         let store = damaged_at(version);
         let keyspace = store.machine.open().unwrap();
         keyspace.keep_history(None).unwrap();
-        keyspace.wait_swept(keyspace.revision()).unwrap();
+        keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
         keyspace.defragment().wait().unwrap();
         keyspace.verify().unwrap();
         assert_eq!(keyspace.get(HIT).unwrap().unwrap().value, object(HIT, 40));

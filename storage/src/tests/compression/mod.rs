@@ -52,7 +52,7 @@ impl Store {
             }
         }
         let compacted = self.keyspace.compact(self.keyspace.revision().0).wait().unwrap();
-        self.keyspace.wait_swept(compacted).unwrap();
+        self.keyspace.maintenance().wait_swept(compacted).unwrap();
     }
 
     fn db(&self) -> Arc<DbReader> {

@@ -16,7 +16,7 @@ fn a_value_takes_its_own_bytes_and_an_old_version_its_delta() {
     let (old_bytes, _) = store.keyspace.history().bytes();
     assert!((50_000..100_000).contains(&old_bytes), "{old_bytes}");
     let rewritten = store.keyspace.defragment().wait().unwrap().bytes_after;
-    assert!(rewritten < store.keyspace.bytes_saved_by_compression() / 8, "{rewritten}");
+    assert!(rewritten < store.keyspace.maintenance().bytes_saved_by_compression() / 8, "{rewritten}");
     store.check(&store.keyspace);
 }
 
@@ -83,7 +83,7 @@ fn a_defragmentation_brings_old_values_in_line_with_the_setting_and_the_format_f
     store.write(5, 41..=42);
     assert_eq!(format_of(&store.machine), 7);
     store.keyspace.defragment().wait().unwrap();
-    assert_eq!((format_of(&store.machine), store.keyspace.bytes_saved_by_compression()), (5, 0));
+    assert_eq!((format_of(&store.machine), store.keyspace.maintenance().bytes_saved_by_compression()), (5, 0));
     store.check(&store.keyspace);
     assert!(store.keyspace.status().used_bytes > store.db().data_bytes());
 
@@ -100,10 +100,10 @@ fn values_that_would_not_fit_stay_compressed_and_the_defragmentation_says_so() {
     let mut store = Store::new(Options { quota_bytes: Some(2 << 20), ..small() });
     store.write(400, 1..=1);
     store.keyspace.compress_values(false).unwrap();
-    let saved = store.keyspace.bytes_saved_by_compression();
+    let saved = store.keyspace.maintenance().bytes_saved_by_compression();
     let error = store.keyspace.defragment().wait().unwrap_err().to_string();
     assert!(error.contains("without compression the data needs") && error.contains("raise the quota"), "{error}");
-    assert_eq!(store.keyspace.bytes_saved_by_compression(), saved);
+    assert_eq!(store.keyspace.maintenance().bytes_saved_by_compression(), saved);
     store.keyspace.compress_values(true).unwrap();
     store.keyspace.defragment().wait().unwrap();
     store.check(&store.keyspace);
@@ -115,9 +115,9 @@ fn a_member_gets_the_rows_as_they_are_and_an_earlier_release_gets_them_decoded()
     store.write(10, 1..=40);
     store.keyspace.delete_range(delete("object 3")).wait().unwrap();
     let position = store.keyspace.status().applied;
-    let saved = store.keyspace.bytes_saved_by_compression();
-    let as_stored = store.keyspace.state_pieces(position).unwrap();
-    let plain = store.keyspace.plain_state_pieces(position).unwrap();
+    let saved = store.keyspace.maintenance().bytes_saved_by_compression();
+    let as_stored = store.keyspace.replica().state_pieces(position).unwrap();
+    let plain = store.keyspace.maintenance().plain_state_pieces(position).unwrap();
     let fs = store.machine.environment().fs;
     for (chunks, file, format, saved) in [(as_stored, "/as-stored", 7, saved), (plain, "/plain", 5, 0)] {
         transfer::receive(&fs, file.as_ref(), 1 << 20, chunks).unwrap();

@@ -114,7 +114,7 @@ fn compact_all(keyspace: &Keyspace) {
     keyspace.put(put("last", "2")).wait().unwrap();
     let revision = keyspace.revision();
     keyspace.compact(revision.0).wait().unwrap();
-    keyspace.wait_swept(revision).unwrap();
+    keyspace.maintenance().wait_swept(revision).unwrap();
 }
 
 #[test]
@@ -178,9 +178,9 @@ fn a_condition_that_only_an_earlier_write_leads_to_is_read_before_the_log() {
     let keyspace = machine.open().unwrap();
 
     let txn = Txn::new().when(Compare::exists("new").unwrap()).when(Compare::missing(HIT).unwrap());
-    keyspace.hold(true);
+    keyspace.hooks().hold(true);
     let (first, second) = (keyspace.put(put("new", "1")), keyspace.txn(txn));
-    keyspace.hold(false);
+    keyspace.hooks().hold(false);
 
     first.wait().unwrap();
     assert!(is_corrupt(second.wait()));
@@ -231,7 +231,7 @@ fn a_damaged_key_makes_the_store_read_only_until_the_file_is_restored() {
         let cause = await_end_of_writes(&keyspace);
         assert!(cause.to_string().starts_with("/data/base.redb is damaged: the page at offset"), "{cause}");
         assert_eq!(keyspace.put(put("other", "1")).wait(), Err(Error::CorruptAlarm));
-        assert_eq!((keyspace.barrier(), keyspace.close()), (Ok(()), Err(cause)));
+        assert_eq!((keyspace.server().barrier(), keyspace.close()), (Ok(()), Err(cause)));
     }
 
     flip(&machine, b"key 0300\0\x41");

@@ -44,7 +44,7 @@ impl Original {
             machine.clock.advance(rng.below(400));
             if n == 620 {
                 keyspace.compact(200).wait().unwrap();
-                keyspace.wait_swept(Revision(200)).unwrap();
+                keyspace.maintenance().wait_swept(Revision(200)).unwrap();
                 keyspace.flush().unwrap();
             }
             let name = format!("key {:03}", rng.below(250));
@@ -80,9 +80,9 @@ impl Original {
                 _ => drop(keyspace.put(put).wait().unwrap()),
             }
         }
-        keyspace.set_alarm(alarm, true).wait().unwrap();
+        keyspace.server().set_alarm(alarm, true).wait().unwrap();
         let changes = history(&keyspace, 201);
-        let db = keyspace.stored_changes(Revision(1), Revision(200), usize::MAX).unwrap();
+        let db = keyspace.server().stored_changes(Revision(1), Revision(200), usize::MAX).unwrap();
         let changes = db.into_iter().chain(changes).collect();
         let (revision, leases) = (keyspace.revision(), keyspace.leases().into_iter().collect());
         machine.disk.freeze();
@@ -174,7 +174,7 @@ fn check(original: &Original, machine: &Machine, report: &SalvageReport) {
     }
     // It goes on.
     let alarm = Alarm { member: status.member, kind: AlarmKind::NoSpace };
-    keyspace.set_alarm(alarm, false).wait().unwrap();
+    keyspace.server().set_alarm(alarm, false).wait().unwrap();
     assert_eq!(keyspace.put(put("after", "1")).wait().unwrap().revision, report.revision.next());
     keyspace.close().unwrap();
 }

@@ -91,7 +91,7 @@ impl Before {
         }
         if old {
             keyspace.compact(keyspace.revision().0 - 5).wait().unwrap();
-            keyspace.wait_swept(Revision(keyspace.revision().0 - 5)).unwrap();
+            keyspace.maintenance().wait_swept(Revision(keyspace.revision().0 - 5)).unwrap();
         }
         keyspace.flush().unwrap();
         let (flushed, in_db, hit) = (keyspace.revision(), everything(&keyspace), get(&keyspace, HIT).unwrap());
@@ -192,7 +192,7 @@ impl Salvage {
         drop(keyspace.lease_revoke(LEASE).wait());
         keyspace.put(Put { lease: PutLease::Attach(LeaseId(99)), ..put(HIT, "again") }).wait().unwrap();
         keyspace.compact(keyspace.revision().0).wait().unwrap();
-        keyspace.wait_swept(keyspace.revision()).unwrap();
+        keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
         keyspace.flush().unwrap();
         keyspace.verify().unwrap();
         keyspace.close().unwrap();

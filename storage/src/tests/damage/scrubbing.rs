@@ -8,7 +8,7 @@ use crate::tests::space::defragmentation::Busy;
 pub(crate) fn scrub(keyspace: &Keyspace, bytes_max: usize) -> Result<ScrubStep, Error> {
     let mut sum = ScrubStep::default();
     while !sum.done {
-        let step = keyspace.scrub_step(bytes_max).wait()?;
+        let step = keyspace.maintenance().scrub_step(bytes_max).wait()?;
         sum.rows += step.rows;
         sum.frames += step.frames;
         sum.bytes_read += step.bytes_read;
@@ -55,7 +55,7 @@ fn no_false_alarm_while_everything_goes_on() {
                     defragmentations += 1;
                 }
             }
-            keyspace.wait_swept(keyspace.status().compacted).unwrap();
+            keyspace.maintenance().wait_swept(keyspace.status().compacted).unwrap();
             done.store(true, Ordering::Release);
             let (s, r, f) = scrubber.join().unwrap();
             (scrubs, rows, frames) = (scrubs + s, rows + r, frames + f);
@@ -149,7 +149,7 @@ fn an_altered_key_ends_the_writes() {
     });
     assert_eq!(Some(failed), keyspace.corruption());
     assert_eq!(keyspace.put(put("after", "1")).wait(), Err(Error::CorruptAlarm));
-    assert!(keyspace.scrub_step(1000).wait().is_err());
+    assert!(keyspace.maintenance().scrub_step(1000).wait().is_err());
 }
 
 #[test]
@@ -174,11 +174,11 @@ fn a_damaged_frame_is_named_and_what_it_held_is_brought_to_db() {
 #[test]
 fn who_waits_for_a_step_hears_of_the_end() {
     let keyspace = with_keys(&Machine::new(5));
-    let asked: Vec<_> = (0..5).map(|_| keyspace.scrub_step(100)).collect();
+    let asked: Vec<_> = (0..5).map(|_| keyspace.maintenance().scrub_step(100)).collect();
     keyspace.close().unwrap();
     for step in asked {
         let answer = within("a step", move || step.wait());
         assert!(matches!(answer, Ok(_) | Err(Error::Stopped)), "{answer:?}");
     }
-    assert_eq!(keyspace.scrub_step(100).wait(), Err(Error::Stopped));
+    assert_eq!(keyspace.maintenance().scrub_step(100).wait(), Err(Error::Stopped));
 }

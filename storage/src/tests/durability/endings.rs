@@ -28,7 +28,7 @@ fn check_ended(keyspace: &Keyspace) -> Bytes {
     assert!(error.to_string().contains("panicked"), "{error}");
     let other = keyspace.clone();
     within("a stream", move || {
-        let stream = other.watch_stream();
+        let stream = other.server().watch_stream();
         while !stream.recv().unwrap().iter().any(|message| matches!(message, WatchMessage::Ended)) {}
     });
     let value = get(keyspace, "a").unwrap().value;
@@ -66,7 +66,7 @@ fn a_panic_of_the_hub_ends_the_keyspace() {
     let (gate, keyspace) = gated(&Machine::new(1));
     keyspace.put(put("a", vec![1; 5000])).wait().unwrap();
     keyspace.flush().unwrap();
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec { prev_kv: true, ..WatchSpec::new(KeyRange::all()) });
     // It reads what the key was before from the disk.
     gate.set("hub", Meets::Panic);
@@ -98,7 +98,7 @@ fn a_slow_sync_shows_as_the_wait_of_its_write_and_as_the_queue_of_the_next() {
     let machine = Machine::new(1);
     let (gate, keyspace) = gated(&machine);
     keyspace.put(put("a", "1")).wait().unwrap();
-    assert_eq!(keyspace.take_slow_writes(), None);
+    assert_eq!(keyspace.maintenance().take_slow_writes(), None);
 
     gate.hold_at_sync("committer");
     let first = keyspace.put(put("a", "2"));
@@ -115,8 +115,8 @@ fn a_slow_sync_shows_as_the_wait_of_its_write_and_as_the_queue_of_the_next() {
 
     let [wal, queue] = [300, 250].map(Duration::from_millis);
     let expected = crate::SlowWrites { count: 2, total: wal, wal, queue, ..Default::default() };
-    assert_eq!(keyspace.take_slow_writes(), Some(expected));
-    assert_eq!(keyspace.take_slow_writes(), None);
+    assert_eq!(keyspace.maintenance().take_slow_writes(), Some(expected));
+    assert_eq!(keyspace.maintenance().take_slow_writes(), None);
 }
 
 #[test]
@@ -125,25 +125,25 @@ fn a_wait_for_a_flush_is_counted_while_it_lasts() {
     let (gate, keyspace) = gated(&machine);
     keyspace.put(put("a", "1")).wait().unwrap();
     keyspace.flush().unwrap();
-    assert_eq!((keyspace.flush_waits(), keyspace.flush_wait_time()), (0, Duration::ZERO));
+    assert_eq!((keyspace.maintenance().flush_waits(), keyspace.maintenance().flush_wait_time()), (0, Duration::ZERO));
 
     gate.hold_at_sync("maintenance");
     let other = keyspace.clone();
     let writer = std::thread::spawn(move || {
-        while other.flush_waits() == 0 {
+        while other.maintenance().flush_waits() == 0 {
             other.put(put("a", vec![7; 4000])).wait().unwrap();
         }
     });
     let other = keyspace.clone();
     within("a counted wait", move || {
-        while other.flush_wait_time().is_zero() {
-            machine.clock.advance(other.flush_waits());
-            other.poke();
+        while other.maintenance().flush_wait_time().is_zero() {
+            machine.clock.advance(other.maintenance().flush_waits());
+            other.hooks().poke();
             // The clock must stay behind the real one, or the put times out.
             std::thread::sleep(Duration::from_millis(2));
         }
     });
-    assert_eq!(keyspace.flush_waits(), 1);
+    assert_eq!(keyspace.maintenance().flush_waits(), 1);
 
     gate.open();
     writer.join().unwrap();
@@ -189,7 +189,7 @@ fn nothing_follows_the_end_of_a_stream_and_nobody_waits_for_it() {
     for n in 0..10 {
         keyspace.put(put("a", format!("{n}"))).wait().unwrap();
     }
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec { progress_notify: true, ..WatchSpec::new(KeyRange::all()) });
     stream.create(WatchSpec { start: StartAt::Revision(2), ..WatchSpec::new(KeyRange::all()) });
     stream.create(WatchSpec { start: StartAt::Revision(i64::MAX), ..WatchSpec::new(KeyRange::all()) });

@@ -111,7 +111,7 @@ mod slow {
         }
         let revision = keyspace.revision();
         keyspace.compact(revision.0).wait().unwrap();
-        keyspace.wait_swept(revision).unwrap();
+        keyspace.maintenance().wait_swept(revision).unwrap();
 
         (0..2).for_each(|_| keyspace.flush().unwrap());
         // The last long segment leaves the WAL first, and is a value file until its values are relocated.

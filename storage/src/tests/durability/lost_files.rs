@@ -79,7 +79,7 @@ const HARMS: [fn(&SimFs); 6] = [
 
 /// Waits for the repairs that a look begins.
 pub(super) fn look(keyspace: &Keyspace) {
-    keyspace.look_after_files();
+    keyspace.maintenance().look_after_files();
     keyspace.inner.shared.queue.wait_until_idle();
 }
 
@@ -204,7 +204,7 @@ fn without_its_directory_the_keyspace_refuses_writes_and_gives_a_snapshot() {
         look,
         |keyspace| drop(keyspace.put(put("late", "1")).wait().unwrap_err()),
         |keyspace| drop(keyspace.flush()),
-        |keyspace| drop(keyspace.scrub_step(1 << 20).wait()),
+        |keyspace| drop(keyspace.maintenance().scrub_step(1 << 20).wait()),
         |keyspace| drop(keyspace.defragment().wait()),
     ];
     crate::wal::keep_value_files_open(usize::MAX);
@@ -223,7 +223,7 @@ fn without_its_directory_the_keyspace_refuses_writes_and_gives_a_snapshot() {
         assert!(refusal.to_string().contains("save a snapshot"), "{refusal}");
         assert_eq!(keyspace.server().directory_loss(), Some(refusal));
 
-        keyspace.barrier().unwrap();
+        keyspace.server().barrier().unwrap();
         check(&keyspace, 0..40, LARGE);
         let mut snapshot = keyspace.snapshot();
         assert!(

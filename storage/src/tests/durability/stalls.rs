@@ -69,7 +69,7 @@ fn a_write_that_times_out_behind_a_hung_fsync_never_runs() {
 fn a_hung_fsync_of_the_database_file_is_a_stall_too() {
     let (machine, gate, keyspace) = gated();
     gate.hold_at_sync("maintenance");
-    keyspace.freeze();
+    keyspace.hooks().freeze();
     gate.somebody_waits();
 
     pass(&machine, &keyspace, 5000);
@@ -83,7 +83,7 @@ fn a_hung_fsync_of_the_database_file_is_a_stall_too() {
 #[test]
 fn on_a_sound_disk_only_the_writes_of_a_server_time_out() {
     let (machine, _, keyspace) = gated();
-    keyspace.hold(true);
+    keyspace.hooks().hold(true);
     let mut of_library = keyspace.put(put("library", ""));
     pass_on_sound_disk(&machine, &keyspace, 60);
     assert!(still_waits(&mut of_library));
@@ -97,7 +97,7 @@ fn on_a_sound_disk_only_the_writes_of_a_server_time_out() {
     pass_on_sound_disk(&machine, &keyspace, 7);
     assert!(times_out(late) && still_waits(&mut deletion));
 
-    keyspace.hold(false);
+    keyspace.hooks().hold(false);
     assert_eq!(deletion.wait().unwrap().deleted, 1);
     let stored = ["library", "late", "its client has left"].map(|name| get(&keyspace, name).is_some());
     assert_eq!(stored, [true, false, false]);

@@ -34,8 +34,8 @@ fn settle(keyspace: &Keyspace) -> usize {
     let mut relocated = 0;
     for _ in 0..2 {
         keyspace.delete_range(delete("nothing")).wait().unwrap();
-        keyspace.freeze();
-        relocated += std::iter::from_fn(|| keyspace.give_turn()).filter(|task| *task == "carry").count();
+        keyspace.hooks().freeze();
+        relocated += std::iter::from_fn(|| keyspace.hooks().give_turn()).filter(|task| *task == "carry").count();
     }
     relocated
 }
@@ -69,7 +69,7 @@ fn check(keyspace: &Keyspace, numbers: impl Iterator<Item = u64>) {
 
 fn rewrite(keyspace: &Keyspace) -> Result<Shrunk, Error> {
     let shrunk = keyspace.defragment();
-    keyspace.rest();
+    keyspace.hooks().rest();
     settle(keyspace);
     shrunk.wait()
 }
@@ -103,7 +103,7 @@ fn a_defragmentation_writes_each_value_once_and_survives_a_power_cut_at_any_step
     settle(&keyspace);
     machine.disk.record();
     let shrunk = keyspace.defragment();
-    keyspace.rest();
+    keyspace.hooks().rest();
     assert_eq!(settle(&keyspace), 0);
     assert!(shrunk.wait().is_ok() && value_files(&machine).is_empty());
     let tape = machine.disk.take_tape().unwrap();
@@ -133,7 +133,7 @@ fn values_in_the_log_are_compressed_by_the_defragmentation_that_follows_the_sett
 #[test]
 fn a_dead_file_goes_without_a_copy_once_its_last_reader_has_gone() {
     let (machine, keyspace) = filled();
-    let mut listing = keyspace.list(&RangeRequest::new(KeyRange::all())).unwrap();
+    let mut listing = keyspace.server().list(&RangeRequest::new(KeyRange::all())).unwrap();
     drop_keys(&keyspace, 0..KEYS);
     assert_eq!(settle(&keyspace), 0);
     let mut right = 0;
@@ -175,7 +175,7 @@ fn the_rest_of_sparse_files_is_relocated_and_survives_a_power_cut_at_any_step() 
 fn scrubbed(machine: &Machine) -> String {
     let (keyspace, mut damage) = (machine.after_power_cut(CrashStyle::KeepAll).open().unwrap(), String::new());
     loop {
-        let step = keyspace.scrub_step(1 << 16).wait().unwrap();
+        let step = keyspace.maintenance().scrub_step(1 << 16).wait().unwrap();
         damage.extend(step.damage.iter().map(Error::to_string));
         if step.done {
             return damage;
@@ -211,7 +211,7 @@ fn a_read_from_a_truncated_file_raises_the_verdict() {
     file.unwrap().set_len(0).unwrap();
 
     assert!(matches!(keyspace.range(&RangeRequest::new(KeyRange::all())), Err(Error::Corrupt { .. })));
-    keyspace.look_after_files();
+    keyspace.maintenance().look_after_files();
     assert!(keyspace.corruption().unwrap().to_string().contains(".val") && !keyspace.server().is_read_only());
 }
 
@@ -232,7 +232,7 @@ fn values_of_a_frame_that_the_scrub_finds_damaged_are_copied_from_memory() {
         Keyspace::open(&dir(), Options { tuning: Tuning::STANDARD, ..options() }, machine.environment()).unwrap();
     fill(&keyspace, 0..30);
     machine.disk.flip_bit(dir().join("segments/0000000000000001.seg"), 8 * 5000).unwrap();
-    while !keyspace.scrub_step(1 << 20).wait().unwrap().done {}
+    while !keyspace.maintenance().scrub_step(1 << 20).wait().unwrap().done {}
     keyspace.flush().unwrap();
     check(&keyspace, 0..30);
 }
@@ -244,8 +244,8 @@ fn a_disk_that_fills_up_has_no_values_in_the_log_when_puts_are_refused() {
     let (keyspace, mut keys, mut files_max) = (open(&machine), 0, 0);
     let write = |number: u64| {
         let pending = keyspace.put(put(&number.to_string(), value(number)));
-        keyspace.rest();
-        while keyspace.space_use().writes_wait && keyspace.give_turn().is_some() {}
+        keyspace.hooks().rest();
+        while keyspace.maintenance().space_use().writes_wait && keyspace.hooks().give_turn().is_some() {}
         pending.wait()
     };
     while write(keys).is_ok() {
@@ -268,8 +268,13 @@ fn values_leave_the_log_before_anybody_else_gets_it() {
     db::DbReader::of_file(&fs, &dir().join("base.redb"), 1 << 20).unwrap().verify().unwrap();
 
     let sender = machine.after_power_cut(CrashStyle::KeepAll).open().unwrap();
-    db::copy::transfer::receive(&fs, Path::new("/received"), 1 << 20, sender.state_pieces(Position(1)).unwrap())
-        .unwrap();
+    db::copy::transfer::receive(
+        &fs,
+        Path::new("/received"),
+        1 << 20,
+        sender.replica().state_pieces(Position(1)).unwrap(),
+    )
+    .unwrap();
     db::DbReader::of_file(&fs, Path::new("/received"), 1 << 20).unwrap().verify().unwrap();
 
     let environment = machine.environment();
@@ -303,8 +308,8 @@ fn a_disk_that_others_fill_within_a_step_of_relocation_costs_only_ballast() {
     let keyspace =
         Keyspace::open(&dir(), Options { ballast_bytes: 4 << 20, ..options() }, machine.environment()).unwrap();
     drop_keys(&keyspace, (0..KEYS).filter(|number| number % 3 != 0));
-    keyspace.freeze();
-    while keyspace.give_turn().unwrap() != "carry" {}
+    keyspace.hooks().freeze();
+    while keyspace.hooks().give_turn().unwrap() != "carry" {}
     let db = keyspace.inner.shared.db();
     let segment = db.used_files().segments().next().unwrap().0;
     let step = db.plan_relocation(segment).unwrap();
@@ -366,8 +371,8 @@ fn a_lost_sector_of_the_last_frame_costs_one_value_before_and_after_a_start() {
     let keyspace = open(&machine);
     let success = (0..10).map(|number| Op::Put(put(&number.to_string(), value(number)))).collect();
     keyspace.txn(Txn { success, ..Txn::default() }).wait().unwrap();
-    keyspace.freeze();
-    while keyspace.give_turn().is_some() {}
+    keyspace.hooks().freeze();
+    while keyspace.hooks().give_turn().is_some() {}
     let machine = machine.after_power_cut(CrashStyle::KeepAll);
     assert_eq!(format(&machine), 6);
     let file = machine.disk.files().into_iter().rfind(|path| path.extension().is_some_and(|kind| kind == "seg"));

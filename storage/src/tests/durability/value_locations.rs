@@ -23,11 +23,11 @@ fn only_the_values_of_the_branches_taken_stay_in_the_log() {
     let nested = branching(false, vec![large("b", 1)], vec![Op::Put(put("small", "")), large("b", 2)]);
     let outer = branching(true, vec![large("a", 3), Op::Txn(nested), large("c", 4)], vec![large("a", 5)]);
     let unknown_lease = Put { lease: PutLease::Attach(LeaseId(9)), ..put("a", vec![6; VALUE_BYTES]) };
-    keyspace.hold(true);
+    keyspace.hooks().hold(true);
     let refused = keyspace.put(unknown_lease);
     let first = keyspace.txn(outer);
     let second = keyspace.txn(branching(false, vec![large("c", 7)], vec![large("c", 8)]));
-    keyspace.hold(false);
+    keyspace.hooks().hold(false);
     assert_eq!(refused.wait(), Err(Error::LeaseNotFound(LeaseId(9))));
     let first = first.wait().unwrap().revision;
     second.wait().unwrap();

@@ -58,7 +58,7 @@ fn check_refused(machine: &Machine, reason: &str) -> i64 {
 
 #[test]
 fn a_zeroed_end_is_refused_with_the_missing_revisions() {
-    let machine = crashed(Keyspace::look_after_files);
+    let machine = crashed(|keyspace| keyspace.maintenance().look_after_files());
     zero_from(&machine, 28);
     assert_eq!(check_refused(&machine, "the revisions 29 to 31 are missing"), 28);
 }
@@ -72,14 +72,14 @@ fn a_lost_segment_is_refused_even_before_the_first_look() {
 
 #[test]
 fn a_lost_folder_is_refused_with_the_revisions_that_it_held() {
-    let machine = crashed(Keyspace::look_after_files);
+    let machine = crashed(|keyspace| keyspace.maintenance().look_after_files());
     machine.disk.remove_tree(&dir().join("segments")).unwrap();
     assert_eq!(check_refused(&machine, "only the WAL had the revisions 2 to 31"), 1);
 }
 
 #[test]
 fn a_downgrade_refuses_a_wal_without_its_first_segment() {
-    let machine = crashed(Keyspace::look_after_files);
+    let machine = crashed(|keyspace| keyspace.maintenance().look_after_files());
     let first = machine.disk.files().into_iter().find(|path| path.ends_with("0000000000000001.seg")).unwrap();
     machine.disk.remove(&first).unwrap();
     let contents = || machine.disk.files().into_iter().map(|path| (machine.disk.contents(&path), path));
@@ -93,12 +93,12 @@ fn a_downgrade_refuses_a_wal_without_its_first_segment() {
 #[test]
 fn one_intact_slot_is_enough_and_none_is_not() {
     for slot in [0, 4096] {
-        let machine = crashed(Keyspace::look_after_files);
+        let machine = crashed(|keyspace| keyspace.maintenance().look_after_files());
         machine.disk.flip_bit(END_FILE, (slot + 25) * 8).unwrap();
         assert_eq!(open(&machine).unwrap().revision(), Revision(31));
     }
 
-    let machine = crashed(Keyspace::look_after_files);
+    let machine = crashed(|keyspace| keyspace.maintenance().look_after_files());
     machine.disk.remove(Path::new(END_FILE)).unwrap();
     assert_eq!(check_refused(&machine, "the WAL may have lost its end"), 31);
 }
@@ -138,7 +138,7 @@ fn no_power_cut_raises_a_false_alarm() {
         machine.disk.record();
         for number in 0..size(8, 30, 100) {
             keyspace.put(put(&number.to_string(), vec![1; 3000])).wait().unwrap();
-            keyspace.look_after_files();
+            keyspace.maintenance().look_after_files();
         }
 
         each_power_cut(&machine, |after| drop(open(after).unwrap()));

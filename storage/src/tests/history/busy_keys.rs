@@ -24,12 +24,12 @@ fn churn(keyspace: &Keyspace, versions: u64, name: impl Fn(u64) -> String) {
         keyspace.put(put(&name(revision), object(&name(revision), revision))).wait().unwrap();
     }
     let compacted = keyspace.compact(keyspace.revision().0).wait().unwrap();
-    keyspace.wait_swept(compacted).unwrap();
+    keyspace.maintenance().wait_swept(compacted).unwrap();
 }
 
 #[track_caller]
 fn check_quiet_key(keyspace: &Keyspace) {
-    let view = keyspace.uneven_history();
+    let view = keyspace.server().uneven_history();
     let old = view.get(QUIET.as_bytes(), RevisionPair::last_of(Revision(2))).unwrap().expect("it is kept");
     assert_eq!(view.fetch(&old).unwrap().value, "red");
     assert!(view.oldest_retained_of_all() > Revision(3) && view.oldest_retained_of(QUIET.as_bytes()) == Revision(1));
@@ -69,7 +69,7 @@ fn a_view_is_refused_below_its_oldest_retained_revision_or_names_the_keys_that_i
         Error::Compacted { asked: 9, compacted: even.oldest_retained().0 }
     );
     assert_eq!(even.scan(&KeyRange::all(), even.oldest_retained(), 10).unwrap().0.len(), 2);
-    let uneven = keyspace.uneven_history();
+    let uneven = keyspace.server().uneven_history();
     assert_eq!(uneven.scan(&KeyRange::all(), Revision(9), 10).unwrap().0.len(), 1);
     let gap = HistoryGap {
         range: KeyRange::single(key("/busy")),
@@ -89,11 +89,11 @@ fn the_gap_of_a_busy_key_stays_named_among_any_number_of_forgotten_keys() {
         for nth in 0..150 {
             keyspace.forget(KeyRange::single(key(&format!("{round} {nth}"))), Revision(0)).wait().unwrap();
         }
-        keyspace.wait_swept(keyspace.revision()).unwrap();
+        keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
     }
-    assert_eq!(keyspace.uneven_history().oldest_retained_of(b"/busy"), begins);
+    assert_eq!(keyspace.server().uneven_history().oldest_retained_of(b"/busy"), begins);
 
-    let view = keyspace.uneven_history();
+    let view = keyspace.server().uneven_history();
     let compacted = keyspace.status().compacted;
     assert!(view.gaps(&KeyRange::all()).count() <= 256 && view.oldest_retained() < begins);
     assert!(
@@ -108,7 +108,7 @@ fn revisions_that_fill_the_limit_by_themselves_do_not_push_a_quiet_key_out() {
         let behind = keyspace.revision();
         (0..30).for_each(|nth| drop(keyspace.put(put("/busy", object("", nth))).wait().unwrap()));
         keyspace.compact(behind.0).wait().unwrap();
-        keyspace.wait_swept(behind).unwrap();
+        keyspace.maintenance().wait_swept(behind).unwrap();
     }
     check_quiet_key(&keyspace);
 }

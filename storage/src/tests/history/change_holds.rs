@@ -17,12 +17,12 @@ fn replace_and_compact(keyspace: &Keyspace) -> Revision {
 #[test]
 fn held_changes_outlive_a_compaction_until_the_hold_moves_on() {
     let keyspace = Machine::new(1).open().unwrap();
-    let mut hold = keyspace.hold_changes();
+    let mut hold = keyspace.server().hold_changes();
     let last = replace_and_compact(&keyspace);
     assert_eq!(hold.renew(), Ok(true));
     assert_eq!(hold.changes(Revision(2), last, usize::MAX).unwrap().len(), 4);
     hold.advance(last).unwrap();
-    keyspace.wait_swept(last).unwrap();
+    keyspace.maintenance().wait_swept(last).unwrap();
     assert_eq!(hold.renew(), Ok(false));
     assert_eq!(hold.changes(Revision(2), last, usize::MAX), Err(Error::Compacted { asked: 2, compacted: last.0 }));
     // The tag of a backup's last revision needs all of its changes.
@@ -33,10 +33,10 @@ fn held_changes_outlive_a_compaction_until_the_hold_moves_on() {
 fn a_hold_that_has_ended_gives_no_changes() {
     let machine = Machine::new(1);
     let keyspace = machine.open().unwrap();
-    let mut hold = keyspace.hold_changes();
+    let mut hold = keyspace.server().hold_changes();
     let last = replace_and_compact(&keyspace);
     machine.clock.advance(31_000);
-    keyspace.wait_swept(last).unwrap();
+    keyspace.maintenance().wait_swept(last).unwrap();
     assert!(matches!(hold.changes(Revision(2), last, usize::MAX), Err(Error::Compacted { .. })));
     assert!(hold.advance(last).is_err());
 }

@@ -15,7 +15,7 @@ fn open(machine: &Machine) -> Keyspace {
 /// Writes, and compacts there. Returns the oldest retained revision once it has followed the clock.
 fn oldest_retained_after_compaction(keyspace: &Keyspace) -> i64 {
     let revision = keyspace.put(put("a", "")).wait().unwrap().revision;
-    keyspace.wait_swept(keyspace.compact(revision.0).wait().unwrap()).unwrap();
+    keyspace.maintenance().wait_swept(keyspace.compact(revision.0).wait().unwrap()).unwrap();
     let shared = &keyspace.inner.shared;
     shared.wait_for_db(|head| (!head.retention_is_due(shared.clock.monotonic())).then_some(()));
     keyspace.history().oldest_retained().0

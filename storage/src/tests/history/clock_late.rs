@@ -17,8 +17,8 @@ fn boot(machine: &mut Machine, step_ms: i64) -> Keyspace {
 /// Lets time pass without a write.
 fn idle(machine: &Machine, keyspace: &Keyspace, ms: u64) {
     machine.clock.advance(ms);
-    keyspace.look_after_files();
-    keyspace.rest();
+    keyspace.maintenance().look_after_files();
+    keyspace.hooks().rest();
 }
 
 fn put_one(keyspace: &Keyspace) -> Revision {

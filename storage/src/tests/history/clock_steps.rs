@@ -99,7 +99,7 @@ fn idle_hours_after_a_correction_are_no_jump() {
 
     for _ in 0..20 {
         machine.clock.advance(30 * MINUTE);
-        keyspace.look_after_files();
+        keyspace.maintenance().look_after_files();
         keyspace.inner.shared.queue.wait_until_idle();
     }
     assert_eq!(keyspace.history().revision_at(time_ms), Ok(Some(revision)));
@@ -119,8 +119,8 @@ fn kept_history_expires_a_retention_after_the_correction_and_not_before() {
 
         let oldest_retained_after_compaction = || {
             keyspace.put(put("a", "")).wait().unwrap();
-            keyspace.wait_swept(keyspace.compact(keyspace.revision().0).wait().unwrap()).unwrap();
-            keyspace.rest();
+            keyspace.maintenance().wait_swept(keyspace.compact(keyspace.revision().0).wait().unwrap()).unwrap();
+            keyspace.hooks().rest();
             keyspace.history().oldest_retained()
         };
         assert!(oldest_retained_after_compaction() < wrong[0].1);

@@ -37,7 +37,7 @@ fn what_can_be_read_survives_every_mix_of_compaction_sweep_flush_and_reopening()
                     }
                 }
                 2 => {
-                    keyspace.wait_swept(Revision(compact_at)).unwrap();
+                    keyspace.maintenance().wait_swept(Revision(compact_at)).unwrap();
                     keyspace.verify().unwrap();
                     sweeps += 1;
                 }
@@ -70,8 +70,8 @@ fn a_sweep_leaves_one_version_of_each_key_and_no_deletion_below_the_compacted_re
     }
     let compact_at = keyspace.put(put("last", "1")).wait().unwrap().revision;
     keyspace.compact(compact_at.0).wait().unwrap();
-    keyspace.wait_swept(compact_at).unwrap();
-    let stored = keyspace.stored_changes(Revision(1), compact_at, usize::MAX).unwrap();
+    keyspace.maintenance().wait_swept(compact_at).unwrap();
+    let stored = keyspace.server().stored_changes(Revision(1), compact_at, usize::MAX).unwrap();
     let names: Vec<_> = stored.iter().map(|change| change.key.clone()).collect();
     assert_eq!(names, ["k5", "k6", "k7", "k8", "k9", "last"]);
     assert!(stored.iter().all(|change| !change.is_tombstone()));

@@ -19,8 +19,8 @@ fn open(machine: &Machine) -> Keyspace {
 }
 
 fn settle(keyspace: &Keyspace) {
-    keyspace.freeze();
-    while keyspace.give_turn().is_some() {}
+    keyspace.hooks().freeze();
+    while keyspace.hooks().give_turn().is_some() {}
 }
 
 fn compact(keyspace: &Keyspace) {
@@ -159,8 +159,8 @@ fn a_flush_keeps_a_tombstone_while_an_older_put_lies_in_the_table() {
     keyspace.compact(keyspace.revision().0).wait().unwrap();
     keyspace.forget(KeyRange::single(key("job/00")), keyspace.revision()).wait().unwrap();
 
-    keyspace.freeze();
-    assert_eq!(keyspace.give_turn(), Some("flush"));
+    keyspace.hooks().freeze();
+    assert_eq!(keyspace.hooks().give_turn(), Some("flush"));
     keyspace.verify().unwrap();
     assert!(keyspace.history().get(b"job/00", RevisionPair::MAX).unwrap().is_none());
 }
@@ -175,8 +175,8 @@ fn a_flush_drops_no_version_before_the_older_ones_in_the_table() {
     keyspace.compact(keyspace.revision().0).wait().unwrap();
     keyspace.forget(KeyRange::single(key("job/00")), keyspace.revision()).wait().unwrap();
 
-    keyspace.freeze();
-    assert_eq!(keyspace.give_turn(), Some("flush"));
+    keyspace.hooks().freeze();
+    assert_eq!(keyspace.hooks().give_turn(), Some("flush"));
     let db = keyspace.inner.shared.view().sources.db;
     for revision in (2..=21).map(Revision) {
         assert_eq!(db.get(b"job/00", RevisionPair::last_of(revision)).unwrap().unwrap().0.main, revision);
@@ -224,9 +224,9 @@ fn a_compaction_of_many_deletions_has_the_memtable_flushed() {
         keyspace.delete_range(DeleteRange { range: KeyRange::all(), prev_kv: false }).wait().unwrap();
         keyspace.compact(keyspace.revision().0).wait().unwrap();
 
-        keyspace.look_after_files();
-        keyspace.rest();
-        assert_eq!(keyspace.memtable_awaits_flush(), is_flushed);
+        keyspace.maintenance().look_after_files();
+        keyspace.hooks().rest();
+        assert_eq!(keyspace.hooks().memtable_awaits_flush(), is_flushed);
     }
 }
 
@@ -305,7 +305,7 @@ fn a_salvage_without_the_wal_refuses_the_revisions_that_a_lost_compaction_has_sw
         }
         settle(&keyspace);
         keyspace.compact(9).wait().unwrap();
-        while keyspace.give_turn().is_some() {}
+        while keyspace.hooks().give_turn().is_some() {}
         assert!(keyspace.inner.shared.view().sources.db.applied().compacted < Revision(9), "it is not flushed");
 
         let machine = machine.after_power_cut(CrashStyle::KeepAll);

@@ -55,7 +55,7 @@ impl PastModel {
 
     /// Returns the oldest retained revision.
     fn check(&self, keyspace: &Keyspace) -> i64 {
-        let (view, compacted) = (keyspace.uneven_history(), keyspace.status().compacted.0);
+        let (view, compacted) = (keyspace.server().uneven_history(), keyspace.status().compacted.0);
         assert!(
             view.oldest_retained_of_all().0 <= compacted.max(1)
                 && keyspace.history().oldest_retained() == view.oldest_retained_of_all()
@@ -186,12 +186,12 @@ impl KeptLife<'_> {
                 assert_eq!(self.keyspace.history().last_replaced(&range, &ToTheEnd), Ok(None));
             }
             68..70 => self.change_policy(),
-            70..71 if !self.keyspace.memtable_awaits_flush() => {
+            70..71 if !self.keyspace.hooks().memtable_awaits_flush() => {
                 drop(self.keyspace.defragment());
-                self.keyspace.rest();
+                self.keyspace.hooks().rest();
             }
             71..73 => {
-                self.keyspace.rest();
+                self.keyspace.hooks().rest();
                 self.machine = self.machine.after_power_cut(CrashStyle::Sectors);
                 self.keyspace = open(&self.machine);
                 self.model.restarted_ms = now;
@@ -201,9 +201,9 @@ impl KeptLife<'_> {
                 self.model.downtime_ms = now - times_ms.find(|at_ms| at_ms + BOOT_GRACE_MS <= last_ms).unwrap_or(0);
                 // Nothing ages before a start has its policy.
                 self.keyspace.keep_history(Some(self.policy.clone())).unwrap();
-                self.keyspace.give_turn();
+                self.keyspace.hooks().give_turn();
             }
-            73..80 => self.keyspace.freeze(),
+            73..80 => self.keyspace.hooks().freeze(),
             _ => self.turn_with_power_cuts(),
         }
         self.look();
@@ -215,13 +215,13 @@ impl KeptLife<'_> {
         self.policy.skip.extend(self.rng.chance(60).then(|| key("skip/")));
         self.policy.bytes_max = self.rng.chance(40).then(|| 1000 + self.rng.below(10_000));
         self.keyspace.keep_history(Some(self.policy.clone())).unwrap();
-        self.keyspace.give_turn();
+        self.keyspace.hooks().give_turn();
         self.keyspace.compress_values(self.rng.chance(75)).unwrap();
     }
 
     fn turn_with_power_cuts(&mut self) {
         self.machine.disk.record();
-        self.keyspace.give_turn();
+        self.keyspace.hooks().give_turn();
         let tape = self.machine.disk.take_tape().unwrap();
         if !tape.steps().is_empty() {
             let mut player = tape.play();
@@ -267,15 +267,18 @@ impl KeptLife<'_> {
         let fresh =
             (behind < view.compacted).then(|| view.sources.db.count_kept_history(&retained, behind, view.compacted));
         let counts = fresh.transpose().unwrap().into_iter().flat_map(|stretch| stretch.counts);
-        assert_eq!(self.keyspace.space_use().history_bytes, counts.map(|count| count.bytes.total()).sum::<u64>());
+        assert_eq!(
+            self.keyspace.maintenance().space_use().history_bytes,
+            counts.map(|count| count.bytes.total()).sum::<u64>()
+        );
     }
 
     /// At rest the oldest retained revision has followed the clock, and only readable versions are stored.
     fn settle(&mut self) {
         for _ in 0..3 {
-            self.keyspace.rest();
-            self.keyspace.freeze();
-            while self.keyspace.give_turn().is_some() {}
+            self.keyspace.hooks().rest();
+            self.keyspace.hooks().freeze();
+            while self.keyspace.hooks().give_turn().is_some() {}
         }
         self.look();
         // Downtime counts only after a retention, which the next check of the ages finds within a second.
@@ -283,7 +286,7 @@ impl KeptLife<'_> {
         let doubted_ms =
             if running < self.policy.retention + Duration::from_secs(1) { self.model.downtime_ms } else { 0 };
         assert!(self.model.retained.0 >= self.aged(2000 + doubted_ms));
-        let view = self.keyspace.uneven_history();
+        let view = self.keyspace.server().uneven_history();
         let mut stored = Vec::new();
         let mut visit = |at: RevisionPair, key: &[u8]| stored.push((at.main.0, Bytes::copy_from_slice(key)));
         view.changes_in_order((Unbounded, Unbounded), false, usize::MAX, &mut visit).unwrap();

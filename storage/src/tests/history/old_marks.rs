@@ -18,8 +18,8 @@ fn write_for(machine: &Machine, keyspace: &Keyspace, seconds: u64) {
 
 /// Flushes, and then runs all other tasks. Returns their names.
 fn settle(keyspace: &Keyspace) -> Vec<&'static str> {
-    keyspace.freeze();
-    std::iter::from_fn(|| keyspace.give_turn()).collect()
+    keyspace.hooks().freeze();
+    std::iter::from_fn(|| keyspace.hooks().give_turn()).collect()
 }
 
 fn marks_stored(keyspace: &Keyspace) -> u64 {
@@ -33,8 +33,8 @@ fn a_flush_removes_as_many_marks_as_it_adds() {
     for _ in 0..3 {
         write_for(&machine, &keyspace, 1500);
         keyspace.compact(keyspace.revision().0 - 99).wait().unwrap();
-        keyspace.freeze();
-        assert_eq!(keyspace.give_turn(), Some("flush"));
+        keyspace.hooks().freeze();
+        assert_eq!(keyspace.hooks().give_turn(), Some("flush"));
         assert_eq!(marks_stored(&keyspace), 100);
     }
 }

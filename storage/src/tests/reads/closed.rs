@@ -13,11 +13,11 @@ fn errors(keyspace: &Keyspace, view: &HistoryView, version: &PastVersion) -> [Op
     let at = version.place();
     let window = (Unbounded, Unbounded);
     [
-        keyspace.caught_up().wait().err(),
-        keyspace.key_sizes(&all).err(),
+        keyspace.replica().caught_up().wait().err(),
+        keyspace.server().key_sizes(&all).err(),
         keyspace.revision_at(EPOCH_MS).err(),
-        keyspace.stored_changes(Revision::FIRST, at.main, usize::MAX).err(),
-        keyspace.stored_version(b"a", at.main).err(),
+        keyspace.server().stored_changes(Revision::FIRST, at.main, usize::MAX).err(),
+        keyspace.server().stored_version(b"a", at.main).err(),
         view.changes_in_order(window, false, 10, &mut |_, _| {}).err(),
         view.check(at.main).err(),
         view.fetch(version).err(),
@@ -52,7 +52,7 @@ fn neither_a_view_nor_a_barrier_keeps_the_keyspace_open() {
     let machine = Machine::new(1);
     let keyspace = machine.open().unwrap();
     let view = keyspace.history();
-    let barrier = keyspace.caught_up();
+    let barrier = keyspace.replica().caught_up();
 
     drop(keyspace);
     machine.open().unwrap();

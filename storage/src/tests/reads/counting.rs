@@ -26,7 +26,8 @@ fn check(keyspace: &Keyspace, random: &mut Prng) {
         assert_eq!(all.count, all.kvs.len() as i64);
         let limited = RangeRequest { limit: (random.next_u64() % 600 + 1) as i64, ..RangeRequest::new(range.clone()) };
         let reads = vec![Op::Range(limited.clone()); 2];
-        let in_txn = keyspace.read_txn(&Txn { compares: Vec::new(), success: reads.clone(), failure: reads }).unwrap();
+        let in_txn =
+            keyspace.server().read_txn(&Txn { compares: Vec::new(), success: reads.clone(), failure: reads }).unwrap();
         let page = keyspace.range(&limited).unwrap();
         assert_eq!(in_txn.responses, vec![OpReply::Range(page.clone()); 2]);
         assert_eq!(
@@ -151,7 +152,7 @@ fn a_transaction_keeps_the_count_of_its_limited_range() {
             assert_eq!(listing.count, count);
             Ok(())
         };
-        keyspace.list_txn(&txn, &steps, &mut check).unwrap();
+        keyspace.server().list_txn(&txn, &steps, &mut check).unwrap();
         steps.0.into_inner()
     });
     assert!(2 * second < first, "{first} steps, then {second}");

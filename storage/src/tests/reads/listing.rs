@@ -57,7 +57,7 @@ fn a_listing_taken_in_steps_is_the_range() {
     for request in requests() {
         let reply = keyspace.range(&request).unwrap();
         for step in [0, 1, 200, 1000, usize::MAX] {
-            let mut listing = keyspace.list(&request).unwrap();
+            let mut listing = keyspace.server().list(&request).unwrap();
             assert_eq!((listing.revision, listing.more, listing.count), (reply.revision, reply.more, reply.count));
             assert_eq!(listing.entries().len(), reply.kvs.len());
             assert_eq!(take(&keyspace, &mut listing, step), reply.kvs, "{request:?} in steps of {step}");
@@ -77,8 +77,10 @@ fn a_listing_is_in_memory_once_no_flushed_value_remains() {
     let keyspace = machine.open().unwrap();
     keyspace.put(put("b", vec![2; 20])).wait().unwrap();
     let all = RangeRequest::new(KeyRange::all());
-    assert!(keyspace.list(&RangeRequest { content: Content::KeysOnly, ..all.clone() }).unwrap().is_in_memory());
-    let mut listing = keyspace.list(&all).unwrap();
+    assert!(
+        keyspace.server().list(&RangeRequest { content: Content::KeysOnly, ..all.clone() }).unwrap().is_in_memory()
+    );
+    let mut listing = keyspace.server().list(&all).unwrap();
     assert!(!listing.is_in_memory());
     listing.take(&keyspace, 1, &mut |entry, _| assert_eq!(entry.key, "a")).unwrap();
     assert!(listing.is_in_memory() && listing.entries().len() == 1);
@@ -97,7 +99,7 @@ fn a_listing_holds_its_revision_until_that_is_compacted() {
     write(1);
     let request = RangeRequest::new(KeyRange::all());
     let expected = keyspace.range(&request).unwrap().kvs;
-    let [mut kept, mut released, mut late] = [(); 3].map(|()| keyspace.list(&request).unwrap());
+    let [mut kept, mut released, mut late] = [(); 3].map(|()| keyspace.server().list(&request).unwrap());
     released.release();
     late.release();
     let revision = keyspace.revision();
@@ -105,12 +107,12 @@ fn a_listing_holds_its_revision_until_that_is_compacted() {
         write(generation);
     }
     keyspace.compact(revision.0).wait().unwrap();
-    keyspace.wait_swept(revision).unwrap();
+    keyspace.maintenance().wait_swept(revision).unwrap();
     assert_eq!(take(&keyspace, &mut released, 1000), expected, "everything at the compacted revision itself is there");
 
     let compacted = revision.next();
     keyspace.compact(compacted.0).wait().unwrap();
-    keyspace.wait_swept(compacted).unwrap();
+    keyspace.maintenance().wait_swept(compacted).unwrap();
     let taken = late.take(&keyspace, 1000, &mut |_, _| panic!("nothing is taken"));
     assert_eq!(taken, Err(Error::Compacted { asked: revision.0, compacted: compacted.0 }));
     assert_eq!(late.entries().len(), expected.len());

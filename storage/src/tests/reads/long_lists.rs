@@ -75,7 +75,7 @@ fn a_long_list_announces_and_gives_the_keys_of_the_whole_range() {
         let asked = Asked::default();
         let mut announced = Vec::new();
         let mut announce = |entry: Entry<'_>| announced.push((entry.key.clone(), entry.value_len));
-        let (first, rest) = keyspace.list_long(&request, WINDOW_BYTES, &asked, &mut announce).unwrap();
+        let (first, rest) = keyspace.server().list_long(&request, WINDOW_BYTES, &asked, &mut announce).unwrap();
         assert_eq!(rest.is_some(), has_rest);
         assert!(!has_rest || asked.0.into_inner() < WINDOW_BYTES + 2000);
         assert_eq!((first.revision, first.count, first.more), (whole.revision, whole.count, whole.more));
@@ -89,7 +89,7 @@ fn a_long_list_announces_and_gives_the_keys_of_the_whole_range() {
 fn a_long_list_outlives_changes_and_until_its_release_a_compaction() {
     let keyspace = filled();
     let whole = keyspace.range(&all()).unwrap().kvs;
-    let begin = || keyspace.list_long(&all(), WINDOW_BYTES, &Asked::default(), &mut |_| {}).unwrap();
+    let begin = || keyspace.server().list_long(&all(), WINDOW_BYTES, &Asked::default(), &mut |_| {}).unwrap();
     let [pinned, mut released, mut too_late] = [begin(), begin(), begin()];
     released.1.as_mut().unwrap().release();
     too_late.1.as_mut().unwrap().release();
@@ -100,7 +100,7 @@ fn a_long_list_outlives_changes_and_until_its_release_a_compaction() {
     assert!(taken(&keyspace, released.0, released.1).unwrap() == whole);
 
     keyspace.compact(newest.0).wait().unwrap();
-    keyspace.wait_swept(newest).unwrap();
+    keyspace.maintenance().wait_swept(newest).unwrap();
     assert!(taken(&keyspace, pinned.0, pinned.1).unwrap() == whole);
     assert!(matches!(taken(&keyspace, too_late.0, too_late.1), Err(Error::Compacted { .. })));
 }

@@ -14,8 +14,8 @@ fn work_is_counted_when_it_is_done_and_not_when_it_is_replayed() {
     let all = KeyRange::all();
     keyspace.delete_range(DeleteRange { range: all.clone(), prev_kv: false }).wait().unwrap();
     let read = Txn { success: vec![Op::Range(RangeRequest::new(all)); 2], ..Txn::default() };
-    keyspace.read_txn(&read).unwrap();
-    let told = keyspace.metrics();
+    keyspace.server().read_txn(&read).unwrap();
+    let told = keyspace.server().metrics();
     assert_eq!((told.puts, told.put_bytes, told.deletes, told.ranges, told.txns), (3, 27, 1, 2, 1));
     assert_eq!(told.written, [("/a/b/".to_owned(), Written { changes: 4, bytes: 33 })]);
     assert_eq!((told.apply.total(), told.wal_sync.total(), told.failed), (5, 5, 0));
@@ -23,7 +23,7 @@ fn work_is_counted_when_it_is_done_and_not_when_it_is_replayed() {
     drop(keyspace);
 
     let again = machine.open().unwrap();
-    let told = again.metrics();
+    let told = again.server().metrics();
     assert_eq!(again.status().opened.frames_replayed, 5);
     assert_eq!((told.puts, told.deletes, told.apply.total(), told.wal_sync.total()), (0, 0, 0, 0));
     assert_eq!((told.written.len(), told.active_memtable.changes), (0, 4));
@@ -37,11 +37,11 @@ fn a_transaction_of_reads_reads_each_range_at_its_own_revision() {
     }
     let at = |at| Op::Range(RangeRequest { at, ..RangeRequest::new(KeyRange::all()) });
     let success = vec![at(At::Revision(2)), at(At::Latest), at(At::Revision(3))];
-    let reply = keyspace.read_txn(&Txn { success, ..Txn::default() }).unwrap();
+    let reply = keyspace.server().read_txn(&Txn { success, ..Txn::default() }).unwrap();
     let values: Vec<_> = reply.responses.iter().map(|reply| format!("{:?}", reply_values(reply))).collect();
     assert_eq!(values, [r#"[b"old"]"#, r#"[b"new"]"#, r#"[b"new"]"#]);
     let future = Txn { success: vec![at(At::Revision(4))], ..Txn::default() };
-    assert_eq!(keyspace.read_txn(&future).unwrap_err(), Error::Future { asked: 4, current: 3 });
+    assert_eq!(keyspace.server().read_txn(&future).unwrap_err(), Error::Future { asked: 4, current: 3 });
 }
 
 fn reply_values(reply: &OpReply) -> Vec<Bytes> {
@@ -59,13 +59,13 @@ fn leases_are_counted_by_how_they_end() {
     }
     assert!(keyspace.lease_keep_alive(LeaseId(7)).wait().unwrap().is_none());
     machine.clock.advance(11_000);
-    keyspace.poke();
+    keyspace.hooks().poke();
     while !keyspace.leases().is_empty() && keyspace.leases() != [two] {
         std::thread::yield_now();
     }
     assert!(!keyspace.leases().contains(&one));
     keyspace.lease_revoke(two).wait().unwrap();
-    let told = keyspace.metrics();
+    let told = keyspace.server().metrics();
     assert_eq!((told.leases_granted, told.leases_renewed, told.leases_expired, told.leases_revoked), (2, 3, 1, 2));
     assert_eq!((told.lease_ttl.total(), told.lease_ttl.sum), (2, 30.0));
 }
@@ -78,12 +78,12 @@ fn flushes_and_sweeps_tell_what_they_did() {
         keyspace.put(put("a", "1")).wait().unwrap();
     }
     keyspace.flush().unwrap();
-    let told = keyspace.metrics();
+    let told = keyspace.server().metrics();
     assert!(told.flush.total() >= 1 && told.changes_flushed == 50 && told.last_sweep.is_none(), "{told:?}");
     machine.clock.advance(5_000);
     keyspace.compact(40).wait().unwrap();
-    keyspace.wait_swept(Revision(40)).unwrap();
-    let told = keyspace.metrics();
+    keyspace.maintenance().wait_swept(Revision(40)).unwrap();
+    let told = keyspace.server().metrics();
     let sweep = told.last_sweep.expect("it has ended");
     // Of the revisions 2 to 40 the last one stays.
     assert_eq!((told.dropped_by_sweep, told.dropped_by_flush, sweep.versions_dropped), (38, 0, 38));
@@ -97,8 +97,8 @@ fn flushes_and_sweeps_tell_what_they_did() {
     }
     let last = keyspace.revision().0;
     keyspace.compact(last).wait().unwrap();
-    keyspace.wait_swept(Revision(last)).unwrap();
-    let told = keyspace.metrics();
+    keyspace.maintenance().wait_swept(Revision(last)).unwrap();
+    let told = keyspace.server().metrics();
     assert_eq!(told.dropped_by_sweep + told.dropped_by_flush, 38 + 11 + 9, "{told:?}");
 }
 
@@ -112,5 +112,5 @@ fn commands_that_find_no_space_in_the_log_have_failed() {
     // A put would be refused before it is queued; a command that frees space is not.
     let nothing = || keyspace.delete_range(delete("a")).wait();
     let refused = (0..3000).find_map(|_| nothing().err());
-    assert_eq!((refused, keyspace.metrics().failed), (Some(Error::NoSpace), 1));
+    assert_eq!((refused, keyspace.server().metrics().failed), (Some(Error::NoSpace), 1));
 }

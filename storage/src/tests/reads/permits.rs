@@ -71,15 +71,15 @@ fn every_long_read_ends_at_the_step_where_it_may_not_go_on() {
         target: CompareTarget::Value(Bytes::from_static(&[0])),
     };
     let reads: &[(&str, &dyn Read)] = &[
-        ("a range", &|permit| keyspace.range_with(&all(), permit).map(drop)),
-        ("a list", &|permit| keyspace.list_with(&all(), permit).map(drop)),
-        ("by value", &|permit| keyspace.list_with(&sorted, permit).map(drop)),
-        ("filtered", &|permit| keyspace.list_with(&RangeRequest { filters: rare, ..all() }, permit).map(drop)),
-        ("a count", &|permit| keyspace.list_with(&count(), permit).map(drop)),
-        ("a transaction", &|permit| keyspace.list_txn(&txn(all()), permit, &mut |_| Ok(())).map(drop)),
+        ("a range", &|permit| keyspace.server().range_with(&all(), permit).map(drop)),
+        ("a list", &|permit| keyspace.server().list_with(&all(), permit).map(drop)),
+        ("by value", &|permit| keyspace.server().list_with(&sorted, permit).map(drop)),
+        ("filtered", &|permit| keyspace.server().list_with(&RangeRequest { filters: rare, ..all() }, permit).map(drop)),
+        ("a count", &|permit| keyspace.server().list_with(&count(), permit).map(drop)),
+        ("a transaction", &|permit| keyspace.server().list_txn(&txn(all()), permit, &mut |_| Ok(())).map(drop)),
         ("a condition", &|permit| {
             let txn = Txn { compares: vec![compare.clone()], ..Txn::default() };
-            keyspace.list_txn(&txn, permit, &mut |_| Ok(())).map(drop)
+            keyspace.server().list_txn(&txn, permit, &mut |_| Ok(())).map(drop)
         }),
     ];
     for (name, read) in reads {
@@ -100,7 +100,7 @@ fn a_read_says_what_it_holds() {
     let keyspace = filled(KEYS);
     let check = |request: &RangeRequest, least: usize| {
         let permit = Sparing::new(usize::MAX);
-        keyspace.range_with(request, &permit).unwrap();
+        keyspace.server().range_with(request, &permit).unwrap();
         assert!((least..=2 * least + (16 << 10)).contains(&permit.bytes()), "{} of {least} bytes", permit.bytes());
     };
     let found = 20 + std::mem::size_of::<Entry<'_>>() + std::mem::size_of::<KeyValue>();
@@ -115,6 +115,6 @@ fn a_read_says_what_it_holds() {
     );
     // Values that a list does not fetch yet are not held.
     let permit = Sparing::new(usize::MAX);
-    let listing = keyspace.list_with(&all(), &permit).unwrap();
+    let listing = keyspace.server().list_with(&all(), &permit).unwrap();
     assert!(permit.bytes() < KEYS * 500 && listing.entries().len() == KEYS, "{} bytes", permit.bytes());
 }

@@ -142,7 +142,7 @@ fn three() -> (SharedLog, [Machine; 3], [Keyspace; 3]) {
 }
 
 fn version(keyspace: &Keyspace, name: &str) -> i64 {
-    keyspace.barrier().unwrap();
+    keyspace.server().barrier().unwrap();
     get(keyspace, name).map_or(0, |kv| kv.version)
 }
 
@@ -193,13 +193,13 @@ fn with_half_expired_lease() -> (SharedLog, [Machine; 3], Keyspace, LeaseId) {
     // The mark and one stage get through.
     let mut proposal = wal.intercept(|| {
         machines[0].clock.advance(11_000);
-        first.poke();
+        first.hooks().poke();
     });
     for _ in 0..2 {
         proposal = wal.intercept(|| wal.commit(FrameBuffer::from_stamped(&proposal).unwrap()));
     }
     drop(first);
-    second.barrier().unwrap();
+    second.server().barrier().unwrap();
     assert!((1..KEYS).contains(&count(&second)));
     (wal, machines, second, lease)
 }
@@ -214,7 +214,7 @@ fn a_lease_that_has_lost_keys_is_renewed_by_no_later_leader() {
     let second = wal.start(&machines[1], 2);
     wal.elect(2);
     assert_eq!(second.lease_keep_alive(lease).wait(), Ok(None));
-    assert_eq!(second.renew_lease_unconfirmed(lease), None);
+    assert_eq!(second.server().renew_lease_unconfirmed(lease), None);
 
     // An older leader may have promised a whole TTL.
     machines[1].clock.advance(9000);
@@ -241,7 +241,7 @@ fn renew_after_restore(mut snapshot: SnapshotStream, lease: LeaseId) -> Option<i
 
     let member = wal.start(&machine, 1);
     wal.elect(1);
-    member.barrier().unwrap();
+    member.server().barrier().unwrap();
     member.lease_keep_alive(lease).wait().unwrap()
 }
 
@@ -304,7 +304,7 @@ fn a_new_leader_keeps_a_lease_for_the_grace_period_even_if_it_renews_it() {
     let later = member.lease_grant(None, 3).wait().unwrap().id;
 
     machine.clock.advance(4900);
-    assert_eq!([renewed, later].map(|id| member.renew_lease_unconfirmed(id)), [Some(3), None]);
+    assert_eq!([renewed, later].map(|id| member.server().renew_lease_unconfirmed(id)), [Some(3), None]);
     assert_eq!(member.lease_keep_alive(later).wait(), Ok(None));
     assert_eq!(member.leases(), [idle, renewed]);
 
@@ -318,7 +318,7 @@ fn a_new_term_voids_the_expiry_that_the_last_leader_proposed() {
     let id = old.lease_grant(None, 3).wait().unwrap().id;
     let expiry = wal.intercept(|| {
         machines[0].clock.advance(4000);
-        old.poke();
+        old.hooks().poke();
     });
     // The old leader must not propose it again before the term's frame is in the log.
     drop(old);
@@ -348,7 +348,7 @@ fn a_member_that_got_the_state_skips_repeated_frames_and_refuses_a_state_with_a_
     let (wal, _, [sender, ..]) = three();
     let frame = wal.intercept(|| drop(sender.put(put("once", vec![7; 20_000]))));
     wal.propose(frame.clone());
-    let chunks: Vec<_> = sender.state_pieces(Position(3)).unwrap().collect();
+    let chunks: Vec<_> = sender.replica().state_pieces(Position(3)).unwrap().collect();
     let machine = Machine::new(400);
     let mut directory = lock(&machine).unwrap();
     for missing in (0..chunks.len()).filter(|number| chunks[*number].as_ref().unwrap().len() > 1) {
@@ -400,7 +400,7 @@ fn late_writes_of_callers_that_are_gone_never_apply_and_the_others_do() {
     let patient = member.put(put("patient", ""));
     drop((in_frame, queued));
     machines[0].clock.advance(20_000);
-    member.poke();
+    member.hooks().poke();
     patient.wait().unwrap();
     wal.propose(late);
     assert_eq!(["in frame", "queued", "patient"].map(|name| version(&other, name)), [0, 0, 1]);
@@ -414,7 +414,7 @@ fn a_frame_that_overtakes_its_fence_applies_once() {
     let fence = wal.intercept(|| {
         drop(outcome);
         machines[0].clock.advance(2000);
-        member.poke();
+        member.hooks().poke();
     });
     wal.propose(frame.clone());
     member.put(put("second", "")).wait().unwrap();
@@ -448,7 +448,7 @@ fn frames_of_another_history_end_no_member_and_raise_doubt() {
     wal.commit(FrameBuffer::new(&odd));
     wal.commit(FrameBuffer::new(&FrameHeader { number: 7, ..odd }));
     for member in &members {
-        member.divergence_seen().wait().unwrap();
+        member.replica().divergence_seen().wait().unwrap();
         member.put(put("a", "")).wait().unwrap();
     }
 }
@@ -457,24 +457,24 @@ fn frames_of_another_history_end_no_member_and_raise_doubt() {
 fn fingerprints_agree_after_a_restart_and_show_keys_leases_and_users() {
     let (wal, machines, [first, ..]) = three();
     let now = |member: &Keyspace| {
-        member.barrier().unwrap();
-        member.fingerprint(member.status().applied).unwrap()
+        member.server().barrier().unwrap();
+        member.replica().fingerprint(member.status().applied).unwrap()
     };
     let empty = now(&first);
     let begun = first.status().applied;
     let [gone, _] = [5, 6].map(|ttl| first.lease_grant(None, ttl).wait().unwrap().id);
     first.lease_revoke(gone).wait().unwrap();
     let role = crate::model::access::AccessChange::AddRole("reader".into());
-    first.on_behalf_of(crate::model::access::Caller::Nobody).change_access(role).wait().unwrap().unwrap();
-    assert_eq!(first.changes_sum(begun, first.status().applied), Some(0));
+    first.server().on_behalf_of(crate::model::access::Caller::Nobody).change_access(role).wait().unwrap().unwrap();
+    assert_eq!(first.replica().changes_sum(begun, first.status().applied), Some(0));
     first.put(put("a", "")).wait().unwrap();
-    assert!(first.changes_sum(begun, first.status().applied).unwrap() > 0);
+    assert!(first.replica().changes_sum(begun, first.status().applied).unwrap() > 0);
     let filled = now(&first);
     assert!(filled.leases != empty.leases && filled.access != empty.access);
     first.flush().unwrap();
     let restarted = wal.start(&machines[0].after_power_cut(CrashStyle::KeepNone), 0);
     assert_eq!(now(&restarted), filled);
-    assert_eq!(restarted.fingerprint(begun), None);
+    assert_eq!(restarted.replica().fingerprint(begun), None);
 }
 
 #[test]
@@ -484,10 +484,10 @@ fn samples_cover_all_keys_in_bounded_steps_whether_they_are_flushed_or_not() {
     let before = puts.into_iter().map(|put| put.wait().unwrap().revision).max().unwrap();
     let after = flushed.put(put("299", "new")).wait().unwrap().revision;
     flushed.flush().unwrap();
-    unflushed.barrier().unwrap();
+    unflushed.server().barrier().unwrap();
     let samples = |member: &Keyspace, revision| {
-        let first = member.sample_keys(KeyRange::all().start, revision).unwrap();
-        let second = member.sample_keys(first.next.clone().unwrap(), revision).unwrap();
+        let first = member.replica().sample_keys(KeyRange::all().start, revision).unwrap();
+        let second = member.replica().sample_keys(first.next.clone().unwrap(), revision).unwrap();
         assert_eq!((first.next, second.next), (Some(key("256")), None));
         [first.checksum, second.checksum]
     };

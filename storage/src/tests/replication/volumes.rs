@@ -25,27 +25,27 @@ fn three_on(volumes: [u64; 3], quota_bytes: Option<u64>) -> [Keyspace; 3] {
 fn fill_until_short(writer: &Keyspace, short: &Keyspace) {
     for number in 0..SMALL_VOLUME / 3 / VALUE_BYTES as u64 {
         writer.put(put(&format!("by another {number}"), vec![7; VALUE_BYTES])).wait().unwrap();
-        short.barrier().unwrap();
+        short.server().barrier().unwrap();
     }
-    await_that("the volume is short", short, || short.is_volume_short());
+    await_that("the volume is short", short, || short.maintenance().is_volume_short());
 }
 
 fn await_space(member: &Keyspace) {
-    member.barrier().unwrap();
-    await_that("the volume has room", member, || !member.is_volume_short());
+    member.server().barrier().unwrap();
+    await_that("the volume has room", member, || !member.maintenance().is_volume_short());
 }
 
 #[test]
 fn a_short_volume_stops_only_the_clients_of_its_member() {
     let [sound, short, _] = &three_on([LARGE_VOLUME, SMALL_VOLUME, LARGE_VOLUME], None);
-    assert!(!short.is_volume_short());
+    assert!(!short.maintenance().is_volume_short());
     fill_until_short(sound, short);
     assert_eq!(short.put(put("a", "")).wait(), Err(Error::NoSpace));
     // An alarm would be logged before this deletion.
     short.delete_range(delete("none")).wait().unwrap();
     sound.put(put("a", "")).wait().unwrap();
     assert_eq!(sound.status().alarms, []);
-    assert!(!sound.is_volume_short());
+    assert!(!sound.maintenance().is_volume_short());
     sound.delete_range(everything()).wait().unwrap();
     compact_to_the_end(sound);
     await_space(short);
@@ -58,7 +58,7 @@ fn equal_volumes_end_in_refused_puts_and_recover_by_deletion() {
     for _ in 0..2 {
         let mut taken = 0;
         for member in &members {
-            member.barrier().unwrap();
+            member.server().barrier().unwrap();
             taken += fill(member, VALUE_BYTES);
         }
         assert!((40..130).contains(&taken), "{taken} puts");
@@ -79,7 +79,7 @@ fn the_quota_stops_all_members() {
     fill(first, VALUE_BYTES);
     await_that("the alarm is raised", second, || !second.status().alarms.is_empty());
     assert_eq!(second.put(put("a", "")).wait(), Err(Error::NoSpace));
-    assert!(!first.is_volume_short());
+    assert!(!first.maintenance().is_volume_short());
     second.delete_range(everything()).wait().unwrap();
     compact_to_the_end(second);
     await_no_alarm(first);

@@ -9,7 +9,7 @@ fn named(name: &str) -> Caller {
 }
 
 fn change(keyspace: &Keyspace, change: AccessChange) {
-    keyspace.on_behalf_of(named("root")).change_access(change).wait().unwrap().unwrap();
+    keyspace.server().on_behalf_of(named("root")).change_access(change).wait().unwrap().unwrap();
 }
 
 fn grant(kind: i32, key: &'static str, end: &'static str) -> AccessChange {
@@ -35,32 +35,35 @@ fn guarded(machine: &Machine) -> Keyspace {
 }
 
 fn put_as(keyspace: &Keyspace, caller: Caller, put: Put) -> Judged<()> {
-    keyspace.on_behalf_of(caller).commit_put(put).wait().unwrap().map(drop)
+    keyspace.server().on_behalf_of(caller).commit_put(put).wait().unwrap().map(drop)
 }
 
 #[test]
 fn a_revoked_role_stops_a_queued_write_and_a_replay_agrees() {
     let machine = Machine::new(1);
     let keyspace = guarded(&machine);
-    keyspace.hold(true);
-    let before = keyspace.on_behalf_of(named("ann")).commit_put(put("a", "before"));
-    let revoke = keyspace.on_behalf_of(named("root")).change_access(AccessChange::DeleteRole("team".into()));
-    let after = keyspace.on_behalf_of(named("ann")).commit_put(put("a", "after"));
-    keyspace.hold(false);
+    keyspace.hooks().hold(true);
+    let before = keyspace.server().on_behalf_of(named("ann")).commit_put(put("a", "before"));
+    let revoke = keyspace.server().on_behalf_of(named("root")).change_access(AccessChange::DeleteRole("team".into()));
+    let after = keyspace.server().on_behalf_of(named("ann")).commit_put(put("a", "after"));
+    keyspace.hooks().hold(false);
     assert!(before.wait().unwrap().is_ok() && revoke.wait().unwrap().is_ok());
     assert_eq!(after.wait().unwrap().err(), Some(AccessError::Denied));
     let again = machine.after_power_cut(CrashStyle::KeepNone).open().unwrap();
-    assert_eq!((get(&again, "a").unwrap().value, again.access()), ("before".into(), keyspace.access()));
+    assert_eq!(
+        (get(&again, "a").unwrap().value, again.server().access()),
+        ("before".into(), keyspace.server().access())
+    );
 }
 
 #[test]
 fn enabling_stops_the_queued_write_of_nobody() {
     let keyspace = guarded(&Machine::new(1));
     change(&keyspace, AccessChange::Disable);
-    keyspace.hold(true);
-    drop(keyspace.on_behalf_of(Caller::Nobody).change_access(AccessChange::Enable));
-    let late = keyspace.on_behalf_of(Caller::Nobody).commit_put(put("a", ""));
-    keyspace.hold(false);
+    keyspace.hooks().hold(true);
+    drop(keyspace.server().on_behalf_of(Caller::Nobody).change_access(AccessChange::Enable));
+    let late = keyspace.server().on_behalf_of(Caller::Nobody).commit_put(put("a", ""));
+    keyspace.hooks().hold(false);
     assert_eq!(late.wait().unwrap().err(), Some(AccessError::UserEmpty));
 }
 
@@ -80,11 +83,15 @@ fn every_touched_key_counts_and_a_refusal_writes_no_frame() {
         Op::Txn(Txn { compares: vec![compare], ..Txn::default() }),
     ] {
         let untaken = |op| Txn { failure: vec![op], ..Txn::default() };
-        let checked = keyspace.on_behalf_of(named("ann")).commit_txn(untaken(Op::Txn(untaken(op.clone()))), 100);
+        let checked =
+            keyspace.server().on_behalf_of(named("ann")).commit_txn(untaken(Op::Txn(untaken(op.clone()))), 100);
         assert_eq!(checked.wait().unwrap().err(), Some(AccessError::Denied), "{op:?}");
     }
     let plan = keyspace.plan_compaction(crate::Revision(1), crate::upkeep::CompactionCause::Client, &crate::ToTheEnd);
-    assert_eq!(keyspace.on_behalf_of(named("ann")).compact(plan.unwrap()).wait().unwrap(), Err(AccessError::Denied));
+    assert_eq!(
+        keyspace.server().on_behalf_of(named("ann")).compact(plan.unwrap()).wait().unwrap(),
+        Err(AccessError::Denied)
+    );
     assert_eq!(keyspace.status().applied, applied);
 }
 
@@ -92,7 +99,7 @@ fn every_touched_key_counts_and_a_refusal_writes_no_frame() {
 fn a_lease_needs_all_of_its_keys_in_memory_and_in_the_file() {
     for (id, flushed) in [(7, false), (7, true), (-1, true), (i64::MAX, false), (i64::MAX, true)] {
         let (keyspace, id) = (guarded(&Machine::new(1)), LeaseId(id));
-        let ann = || keyspace.on_behalf_of(named("ann"));
+        let ann = || keyspace.server().on_behalf_of(named("ann"));
         let leased = |name| Put { lease: PutLease::Attach(id), ..put(name, "") };
         ann().lease_grant(Some(id), 60).wait().unwrap().unwrap();
         ["a", "w", "b"].into_iter().for_each(|name| put_as(&keyspace, named("ann"), leased(name)).unwrap());
@@ -122,7 +129,7 @@ fn a_login_ends_with_its_password_and_a_signed_token_with_any_change() {
         (vec![AccessChange::Disable, AccessChange::Enable], [void, old]),
         (vec![AccessChange::DeleteUser("ann".into()), AccessChange::AddUser("ann".into(), None)], [void, old]),
     ] {
-        let since = keyspace.access().revision();
+        let since = keyspace.server().access().revision();
         steps.iter().for_each(|step| change(&keyspace, step.clone()));
         assert_eq!(verdicts(since), expected, "{steps:?}");
     }
@@ -138,15 +145,15 @@ fn users_survive_flush_defragmentation_and_salvage() {
     keyspace.defragment().wait().unwrap();
     keyspace.verify().unwrap();
     keyspace.close().unwrap();
-    assert!(!format!("{:?}", keyspace.access()).contains("secret"));
-    assert_eq!(machine.open().unwrap().access(), keyspace.access());
-    assert_eq!(salvaged(&machine), (keyspace.access(), 0));
+    assert!(!format!("{:?}", keyspace.server().access()).contains("secret"));
+    assert_eq!(machine.open().unwrap().server().access(), keyspace.server().access());
+    assert_eq!(salvaged(&machine), (keyspace.server().access(), 0));
 }
 
 fn salvaged(machine: &Machine) -> (Arc<Access>, usize) {
     let new = PathBuf::from("/new");
     let report = salvage(&dir(), &new, &small(), &machine.environment()).unwrap();
-    (Keyspace::open(&new, small(), machine.environment()).unwrap().access(), report.lost.len())
+    (Keyspace::open(&new, small(), machine.environment()).unwrap().server().access(), report.lost.len())
 }
 
 #[test]

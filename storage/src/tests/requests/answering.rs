@@ -75,7 +75,7 @@ fn each_range_of_a_transaction_sees_what_stands_before_it_and_nothing_behind() {
     let delete = Op::DeleteRange(DeleteRange { range: KeyRange::prefix(key("b")), prev_kv: true });
     let within = Op::Txn(txn(Vec::new(), vec![everything(), Op::Put(put("c", "1"))]));
     let ops = vec![everything(), Op::Put(put("d", "1")), everything(), with_before("1"), within, delete, everything()];
-    let committed = keyspace.commit_txn(txn(Vec::new(), ops), 0).wait().unwrap();
+    let committed = keyspace.server().commit_txn(txn(Vec::new(), ops), 0).wait().unwrap();
     assert!(!committed.is_complete());
     // What follows is not seen, whether it changes the keys or what lies below is compacted.
     let last = keyspace.delete_range(DeleteRange { range: KeyRange::all(), prev_kv: false }).wait().unwrap().revision;
@@ -111,15 +111,24 @@ fn conditions_that_look_at_too_much_are_refused_and_leave_nothing() {
     let keyspace = filled(&machine);
     let before = keyspace.status();
     let of_all = || txn(vec![looks_at_all_values()], vec![Op::Put(put("a", "1"))]);
-    let refused = keyspace.commit_txn(of_all(), KEYS).wait().map(|_| ());
+    let refused = keyspace.server().commit_txn(of_all(), KEYS).wait().map(|_| ());
     assert!(matches!(refused, Err(Error::TooManyOps { limit: KEYS, .. })), "{refused:?}");
     let after = keyspace.status();
     assert_eq!((after.revision, after.applied), (before.revision, before.applied));
     // A value of 4096 bytes counts as one key more.
-    assert!(keyspace.commit_txn(of_all(), 2 * KEYS).wait().unwrap().read(&ToTheEnd).unwrap().succeeded);
+    assert!(keyspace.server().commit_txn(of_all(), 2 * KEYS).wait().unwrap().read(&ToTheEnd).unwrap().succeeded);
     // One that the first key decides looks at no other.
     let absent = compare(KeyRange::all(), CompareResult::Equal, CompareTarget::Version(0));
-    assert!(!keyspace.commit_txn(txn(vec![absent], Vec::new()), 1).wait().unwrap().read(&ToTheEnd).unwrap().succeeded);
+    assert!(
+        !keyspace
+            .server()
+            .commit_txn(txn(vec![absent], Vec::new()), 1)
+            .wait()
+            .unwrap()
+            .read(&ToTheEnd)
+            .unwrap()
+            .succeeded
+    );
 }
 
 #[test]
@@ -156,7 +165,7 @@ fn transactions_that_meet_in_one_frame_come_out_as_in_turn() {
 fn the_size_of_an_answer_is_known_before_it_is_asked_for() {
     let machine = Machine::new(1);
     let keyspace = filled(&machine);
-    let of = |ops: Vec<Op>| keyspace.answer_bytes(&txn(Vec::new(), ops), 100 << 20, &ToTheEnd).unwrap();
+    let of = |ops: Vec<Op>| keyspace.server().answer_bytes(&txn(Vec::new(), ops), 100 << 20, &ToTheEnd).unwrap();
     let all = of(vec![everything()]);
     assert!((KEYS * VALUE..KEYS * (VALUE + 300)).contains(&all), "{all}");
     let first = RangeRequest { limit: 10, ..RangeRequest::new(KeyRange::all()) };
@@ -167,6 +176,7 @@ fn the_size_of_an_answer_is_known_before_it_is_asked_for() {
     assert_eq!(of(vec![delete(false)]), 0);
     assert_eq!(of(vec![delete(true)]), all);
     assert_eq!(of(vec![Op::Txn(txn(Vec::new(), vec![everything()])), everything()]), 2 * all);
-    let over = keyspace.answer_bytes(&txn(Vec::new(), vec![everything(); 100]), KEYS * VALUE, &ToTheEnd).unwrap();
+    let over =
+        keyspace.server().answer_bytes(&txn(Vec::new(), vec![everything(); 100]), KEYS * VALUE, &ToTheEnd).unwrap();
     assert!((KEYS * VALUE..KEYS * VALUE * 2).contains(&over), "{over}");
 }

@@ -47,7 +47,7 @@ fn count(keyspace: &Keyspace, prefix: &str) -> usize {
 
 /// The number of keys that each revision has deleted, until a watch from `from` has seen `keys` deletions.
 fn deleted_by_revision(keyspace: &Keyspace, from: Revision, keys: usize) -> Vec<usize> {
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec { start: StartAt::Revision(from.0), no_put: true, ..WatchSpec::new(KeyRange::all()) });
     revisions_of(&stream, keys).chunk_by(|a, b| a == b).map(<[Revision]>::len).collect()
 }
@@ -142,7 +142,7 @@ fn leases_that_fit_alone_expire_in_one_revision_each() {
     let from = keyspace.revision().next();
 
     machine.clock.advance(11_000);
-    keyspace.poke();
+    keyspace.hooks().poke();
     assert_eq!(deleted_by_revision(&keyspace, from, 2800), [700; 4]);
     assert_within_limit(&keyspace);
 }
@@ -219,7 +219,7 @@ fn a_member_flushes_between_the_deletions_of_another_when_it_follows_and_when_it
     }
 
     for member in [follower, start(3, LIMIT)] {
-        member.barrier().unwrap();
+        member.server().barrier().unwrap();
         assert_within_limit(&member);
         assert_eq!((member.revision(), count(&member, "a/")), (leader.revision(), 0));
     }
@@ -233,7 +233,7 @@ fn every_watch_gets_its_events_of_a_mass_deletion() {
     fill(&keyspace, "a", KEYS, None);
     let last = name("a", KEYS - 1);
     let watch = |range: KeyRange| {
-        let stream = keyspace.watch_stream();
+        let stream = keyspace.server().watch_stream();
         stream.create(WatchSpec::new(range));
         stream
     };

@@ -15,7 +15,7 @@ fn with_a_large_value() -> Machine {
     keyspace.put(put("small", "one")).wait().unwrap();
     let refused = keyspace.put(put("large", vec![7; LARGE])).wait();
     assert!(matches!(refused, Err(Error::RequestTooLarge { limit: COMMAND_BYTES_MAX, .. })));
-    keyspace.allow_commands_up_to(2 * LARGE);
+    keyspace.server().allow_commands_up_to(2 * LARGE);
     keyspace.put(put("large", vec![7; LARGE])).wait().unwrap();
     machine.after_power_cut(CrashStyle::KeepNone)
 }
@@ -67,7 +67,7 @@ fn with_checkpoints_a_renewal_passes_the_large_commands_that_queue() {
         let options = Options { segment_bytes: 8 << 20, memtable_bytes: 64 << 20, ..small() };
         let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
         if has_checkpoints {
-            keyspace.enable_lease_checkpoints();
+            keyspace.server().enable_lease_checkpoints();
         }
         let lease = keyspace.lease_grant(None, 3).wait().unwrap().id;
 

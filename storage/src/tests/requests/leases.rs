@@ -154,7 +154,7 @@ fn a_lease_that_nobody_renews_runs_out_however_often_its_quiet_keyspace_is_kille
         // Nothing is written but what the keyspace writes by itself.
         for _ in 0..30 {
             machine.clock.advance(1_000);
-            keyspace.poke();
+            keyspace.hooks().poke();
             keyspace.inner.shared.queue.wait_until_idle();
             lived += 1;
         }
@@ -201,7 +201,7 @@ fn a_pause_counts_against_no_lease_even_after_a_restart() {
     assert_eq!([5, 6, 7].map(|id| left(&again, id)), [Some(10); 3]);
     await_that("the leases expire while the process runs", &keyspace, || {
         pass(&machine, &keyspace, 250);
-        keyspace.poke();
+        keyspace.hooks().poke();
         keyspace.leases().is_empty()
     });
 }

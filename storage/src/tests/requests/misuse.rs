@@ -50,7 +50,7 @@ fn no_lease_has_the_id_that_means_none() {
 #[should_panic(expected = "must contain only ranges")]
 fn a_transaction_that_writes_is_not_run_as_a_read() {
     let keyspace = Machine::new(1).open().unwrap();
-    drop(keyspace.read_txn(&Txn { success: vec![Op::Put(put("a", "1"))], ..Txn::default() }));
+    drop(keyspace.server().read_txn(&Txn { success: vec![Op::Put(put("a", "1"))], ..Txn::default() }));
 }
 
 #[test]

@@ -195,12 +195,12 @@ fn a_request_that_an_earlier_flush_fulfils_leaves_later_writes_in_memory() {
     let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
     let shared = &keyspace.inner.shared;
     keyspace.put(put("earlier", "1")).wait().unwrap();
-    keyspace.freeze();
+    keyspace.hooks().freeze();
     let asked = shared.request_flush();
     keyspace.put(put("later", "2")).wait().unwrap();
-    assert_eq!(keyspace.give_turn(), Some("flush"));
+    assert_eq!(keyspace.hooks().give_turn(), Some("flush"));
     assert_eq!(shared.published().sources.db.applied().position, asked);
-    assert!(!keyspace.memtable_awaits_flush());
-    keyspace.freeze();
-    assert!(keyspace.memtable_awaits_flush());
+    assert!(!keyspace.hooks().memtable_awaits_flush());
+    keyspace.hooks().freeze();
+    assert!(keyspace.hooks().memtable_awaits_flush());
 }

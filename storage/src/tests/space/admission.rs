@@ -55,7 +55,7 @@ fn flushed_bytes_count_before_the_volume_is_measured_again() {
     keyspace.put(put("first", vec![1; 3_000_000])).wait().unwrap();
     keyspace.flush().unwrap();
     let second = keyspace.put(put("second", vec![1; 3_000_000]));
-    keyspace.rest();
+    keyspace.hooks().rest();
     drop(held);
 
     assert_eq!(second.wait(), Err(Error::NoSpace));
@@ -91,7 +91,7 @@ fn a_put_waits_for_the_reserve_of_deleted_keys() {
     let write = |first| keyspace.txn(Txn { success: batch(first), ..Txn::default() }).wait();
     assert_eq!((0..).step_by(100).find_map(|first| write(first).err()), Some(Error::NoSpace));
     keyspace.flush().unwrap();
-    let limit = keyspace.data_limit().bytes;
+    let limit = keyspace.maintenance().data_limit().bytes;
 
     let held = hooks.gate.lock().unwrap();
     keyspace.delete_range(everything()).wait().unwrap();
@@ -123,7 +123,7 @@ fn a_store_without_keys_takes_puts_although_its_deletions_are_still_stored() {
 
         compact_to_the_end(&keyspace);
         let taken = fill(&keyspace, 10_000) * 10_000;
-        assert!(taken > keyspace.data_limit().bytes / 4 * 3, "{taken} bytes with {context}");
+        assert!(taken > keyspace.maintenance().data_limit().bytes / 4 * 3, "{taken} bytes with {context}");
     }
 }
 
@@ -151,9 +151,9 @@ fn no_history_is_dropped_before_the_policy_of_this_start_is_set() {
         let keyspace = Keyspace::builder(dir()).environment(machine.environment()).options(small()).open().unwrap();
         // From now on, the downtime counts.
         machine.clock.advance(60_000);
-        keyspace.wait_swept(keyspace.revision()).unwrap();
+        keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
         keyspace.keep_history(Some(HistoryPolicy::new(retention))).unwrap();
-        keyspace.wait_swept(keyspace.revision()).unwrap();
+        keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
         assert_eq!(keyspace.history().oldest_retained(), Revision(oldest_retained));
         keyspace.close().unwrap();
     }
@@ -181,7 +181,7 @@ fn deleting_gets_a_store_out_that_is_larger_than_all_the_free_space() {
         let range = KeyRange::from_wire(key("/"), name(deleted + fit / 2).into());
         deleted += keyspace.delete_range(DeleteRange { range, prev_kv: false }).wait().unwrap().deleted as usize;
         compact_to_the_end(&keyspace);
-        keyspace.wait_swept(keyspace.revision()).unwrap();
+        keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
     }
 
     assert!(deleted > 0);

@@ -180,9 +180,9 @@ impl Life {
         let machine = self.machine.after_power_cut(CrashStyle::KeepAll);
         let copy = start(&machine, self.site, u64::MAX);
         copy.keep_history(None).unwrap();
-        copy.wait_swept(copy.revision()).unwrap();
+        copy.maintenance().wait_swept(copy.revision()).unwrap();
         let must_stay = copy.defragment().wait().unwrap().bytes_after;
-        let limit = self.limit(copy.count_keys().unwrap() as u64);
+        let limit = self.limit(copy.server().count_keys().unwrap() as u64);
 
         let site = self.site;
         assert!(

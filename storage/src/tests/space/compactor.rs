@@ -29,7 +29,7 @@ fn the_compactor_writes_under_the_alarm_which_stays_until_it_has_compacted() {
 
     assert!(keyspace.txn(turn_of_compactor(0, vec![own_put()])).wait().unwrap().succeeded);
     assert!(!keyspace.txn(turn_of_compactor(0, vec![own_put()])).wait().unwrap().succeeded);
-    assert!(keyspace.has_apiserver_compactor().unwrap());
+    assert!(keyspace.maintenance().has_apiserver_compactor().unwrap());
     let with_more = turn_of_compactor(1, vec![own_put(), Op::Put(put("other", ""))]);
     assert_eq!(keyspace.txn(with_more).wait(), Err(Error::NoSpace));
     assert_eq!(keyspace.put(put(KEY, vec![1; 1000])).wait(), Err(Error::NoSpace));
@@ -53,16 +53,16 @@ fn a_client_that_never_compacts_cannot_grow_the_store_by_that_key() {
 fn an_alarm_of_an_operator_holds_for_the_compactor_too() {
     let keyspace = Machine::new(3).open().unwrap();
     let alarm = Alarm { member: keyspace.status().member, kind: AlarmKind::NoSpace };
-    keyspace.set_alarm(alarm, true).wait().unwrap();
+    keyspace.server().set_alarm(alarm, true).wait().unwrap();
     assert_eq!(keyspace.put(put(KEY, "7")).wait(), Err(Error::NoSpace));
 }
 
 #[test]
 fn only_a_watch_on_that_very_key_shows_an_apiserver() {
     let keyspace = Machine::new(4).open().unwrap();
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec::new(KeyRange::all()));
-    assert!(!keyspace.has_apiserver_compactor().unwrap());
+    assert!(!keyspace.maintenance().has_apiserver_compactor().unwrap());
     stream.create(WatchSpec::new(KeyRange::single(key(KEY))));
-    assert!(keyspace.has_apiserver_compactor().unwrap());
+    assert!(keyspace.maintenance().has_apiserver_compactor().unwrap());
 }

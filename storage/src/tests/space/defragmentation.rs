@@ -61,8 +61,8 @@ impl Busy {
                 }
                 2 => {
                     let alarm = Alarm { member: keyspace.status().member, kind: AlarmKind::NoSpace };
-                    keyspace.set_alarm(alarm, self.random.chance(10)).wait().unwrap();
-                    keyspace.set_alarm(alarm, false).wait().unwrap();
+                    keyspace.server().set_alarm(alarm, self.random.chance(10)).wait().unwrap();
+                    keyspace.server().set_alarm(alarm, false).wait().unwrap();
                 }
                 3 => {
                     let status = keyspace.status();
@@ -143,7 +143,7 @@ fn what_compaction_left_behind_is_gone_and_its_space_is_given_back() {
     }
     keyspace.delete_range(DeleteRange { range: KeyRange::prefix(key("large")), prev_kv: false }).wait().unwrap();
     keyspace.compact(keyspace.revision().0).wait().unwrap();
-    keyspace.wait_swept(keyspace.revision()).unwrap();
+    keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
     let shrunk = keyspace.defragment().wait().unwrap();
     println!("{} bytes before, {} after", shrunk.bytes_before, shrunk.bytes_after);
     assert!(shrunk.bytes_after * 3 < shrunk.bytes_before);
@@ -151,7 +151,7 @@ fn what_compaction_left_behind_is_gone_and_its_space_is_given_back() {
     assert_eq!(status.db_bytes, shrunk.bytes_after);
     assert!(status.db_bytes_if_rewritten <= status.db_bytes);
     // The sweep came first, so nothing below the compacted revision was copied but the newest version of each key.
-    let stored = keyspace.stored_changes(Revision(1), status.compacted, usize::MAX).unwrap();
+    let stored = keyspace.server().stored_changes(Revision(1), status.compacted, usize::MAX).unwrap();
     let keys = keyspace.range(&RangeRequest::new(KeyRange::all())).unwrap().count;
     assert!(stored.len() as i64 <= keys + 400, "{} rows for {keys} keys", stored.len());
     assert!(stored.iter().all(|change| change.at.main == status.compacted || !change.is_tombstone()));
@@ -171,7 +171,7 @@ fn two_that_ask_at_the_same_time_get_the_same_answer_or_one_after_the_other() {
 fn without_space_a_defragmentation_is_refused_with_numbers_and_nothing_else() {
     let machine = Machine::new(2);
     let keyspace = with_garbage(&machine);
-    keyspace.wait_swept(keyspace.revision()).unwrap();
+    keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
     let before = see(&keyspace);
     machine.disk.set_capacity(keyspace.status().size_bytes + (200 << 10));
     match keyspace.defragment().wait() {
@@ -196,7 +196,7 @@ fn a_defragmentation_that_nobody_asked_for_is_reported() {
     }
     keyspace.flush().unwrap();
     keyspace.compact(keyspace.revision().0).wait().unwrap();
-    keyspace.wait_swept(keyspace.revision()).unwrap();
+    keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
 
     let settings = UpkeepSettings {
         retention: compaction::Policy::KeepAll,
@@ -207,11 +207,11 @@ fn a_defragmentation_that_nobody_asked_for_is_reported() {
         segment_bytes: 0,
     };
     let (sender, events) = std::sync::mpsc::channel();
-    keyspace.start_upkeep(settings, move |event| drop(sender.send(event))).unwrap();
+    keyspace.maintenance().start_upkeep(settings, move |event| drop(sender.send(event))).unwrap();
 
     // The copy fits now, and may not fit after another flush.
     let copy = keyspace.inner.shared.db().space_to_defragment();
-    machine.disk.set_capacity(u64::MAX - keyspace.free_bytes().unwrap() + copy + (64 << 10));
+    machine.disk.set_capacity(u64::MAX - keyspace.maintenance().free_bytes().unwrap() + copy + (64 << 10));
 
     let event = within("the report", move || events.recv().unwrap());
     let UpkeepEvent::DefragmentedEarly(shrunk, _) = event else { panic!("{event:?}") };
@@ -268,7 +268,7 @@ mod slow {
             let keyspace = with_garbage(&machine);
             let first = keyspace.revision().0 + 1;
             keyspace.put(put("counter", "0")).wait().unwrap();
-            let stream = keyspace.watch_stream();
+            let stream = keyspace.server().watch_stream();
             stream.create(WatchSpec { start: StartAt::Revision(first), ..WatchSpec::new(KeyRange::all()) });
             let done = std::sync::atomic::AtomicBool::new(false);
             std::thread::scope(|scope| {
@@ -286,7 +286,7 @@ mod slow {
                     let old =
                         RangeRequest { at: At::Revision(first), ..RangeRequest::new(KeyRange::single(key("counter"))) };
                     while !done.load(Ordering::Acquire) {
-                        keyspace.barrier().unwrap();
+                        keyspace.server().barrier().unwrap();
                         assert_eq!(keyspace.range(&old).unwrap().kvs[0].value, "0");
                         asked += 1;
                     }
@@ -332,7 +332,7 @@ mod slow {
                 let machine = Machine::new(7);
                 let keyspace = with_garbage(&machine);
                 keyspace.flush().unwrap();
-                keyspace.wait_swept(keyspace.revision()).unwrap();
+                keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
                 let before = see(&keyspace);
                 machine.disk.inject(Fault::new(kind, nth).in_file("base.new"));
                 let shrunk = keyspace.defragment().wait();
@@ -361,7 +361,7 @@ mod slow {
         for op in [DiskOp::Rename, DiskOp::SyncDir] {
             let machine = Machine::new(7);
             let keyspace = with_garbage(&machine);
-            keyspace.wait_swept(keyspace.revision()).unwrap();
+            keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
             let before = see(&keyspace);
             // The directory is synced once for the copy's name, and once for its new one.
             let nth = if op == DiskOp::SyncDir { 2 } else { 1 };
@@ -386,7 +386,7 @@ mod slow {
             let machine = Machine::new(5);
             let keyspace = with_garbage(&machine);
             let before = see(&keyspace);
-            keyspace.wait_swept(keyspace.revision()).unwrap();
+            keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
             let size = keyspace.status().db_bytes;
             machine.disk.inject(Fault::new(FaultKind::Freeze, nth));
             let shrunk = keyspace.defragment().wait();

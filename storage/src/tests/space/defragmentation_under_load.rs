@@ -102,7 +102,7 @@ fn held(machine: &Machine) -> (Gate, Keyspace, Pending<Shrunk>) {
     gate.somebody_waits();
     // The flush that the defragmentation asked for must not take a later put: that would leave only one memtable for
     // all others.
-    keyspace.rest();
+    keyspace.hooks().rest();
     assert!(machine.disk.metadata(&dir().join("base.new")).unwrap().is_some());
     (gate, keyspace, asked)
 }
@@ -111,7 +111,7 @@ fn held(machine: &Machine) -> (Gate, Keyspace, Pending<Shrunk>) {
 fn nobody_waits_for_a_defragmentation_that_waits_for_the_disk() {
     let machine = Machine::new(1);
     let (gate, keyspace, asked) = held(&machine);
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec { start: StartAt::Revision(2), ..WatchSpec::new(KeyRange::all()) });
     for n in 0..30 {
         let other = keyspace.clone();
@@ -250,7 +250,7 @@ mod slow {
                 kvs.into_iter().map(pair).collect::<std::collections::BTreeMap<_, _>>()
             };
             assert_eq!(found(&keyspace), expected, "seed {seed}");
-            keyspace.wait_swept(keyspace.status().compacted).unwrap();
+            keyspace.maintenance().wait_swept(keyspace.status().compacted).unwrap();
             keyspace.verify().unwrap();
             drop(keyspace);
             assert_eq!(found(&open()), expected, "opened again, seed {seed}");

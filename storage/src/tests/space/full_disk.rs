@@ -157,12 +157,12 @@ fn leases_that_come_and_go_never_fill_the_volume() {
         if n % 1000 == 999 {
             compact_to_the_end(&keyspace);
             // As above.
-            keyspace.wait_swept(keyspace.revision()).unwrap();
+            keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
         }
     }
     assert_eq!(alarms(&keyspace), []);
     machine.clock.advance(31_000);
-    keyspace.poke();
+    keyspace.hooks().poke();
     await_that("all leases run out", &keyspace, || keyspace.leases().is_empty());
 }
 
@@ -183,7 +183,7 @@ fn above_the_quota_puts_are_refused_until_a_useful_amount_fits() {
         keyspace.delete_range(delete(&format!("key {n:08}"))).wait().unwrap();
     }
     compact_to_the_end(&keyspace);
-    keyspace.wait_swept(keyspace.revision()).unwrap();
+    keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
     keyspace.flush().unwrap();
     await_review(&keyspace);
     assert_eq!(alarms(&keyspace), [AlarmKind::NoSpace]);
@@ -220,7 +220,7 @@ fn an_alarm_that_an_operator_raised_stays_and_one_who_clears_it_clears_both() {
     let puts = fill(&keyspace, 20_000);
     assert!((330..400).contains(&puts), "{puts} puts of 20,000 bytes");
     await_that("the alarm is raised", &keyspace, || !alarms(&keyspace).is_empty());
-    keyspace.set_alarm(alarm, true).wait().unwrap();
+    keyspace.server().set_alarm(alarm, true).wait().unwrap();
     keyspace.delete_range(everything()).wait().unwrap();
     compact_to_the_end(&keyspace);
     let shared = &keyspace.inner.shared;
@@ -231,13 +231,13 @@ fn an_alarm_that_an_operator_raised_stays_and_one_who_clears_it_clears_both() {
     drop(keyspace);
     let keyspace = open(&machine.after_power_cut(CrashStyle::KeepNone), &options);
     assert_eq!(keyspace.status().alarms, [alarm]);
-    assert_eq!(keyspace.set_alarm(alarm, false).wait().map(|(_, was_raised)| was_raised), Ok(true));
+    assert_eq!(keyspace.server().set_alarm(alarm, false).wait().map(|(_, was_raised)| was_raised), Ok(true));
     keyspace.put(put("a", "1")).wait().unwrap();
     // And where the store raised it as well, an operator's word is enough for both.
     fill(&keyspace, 20_000);
     await_that("the alarm is raised", &keyspace, || !alarms(&keyspace).is_empty());
-    keyspace.set_alarm(alarm, true).wait().unwrap();
-    assert_eq!(keyspace.set_alarm(alarm, false).wait().map(|(_, was_raised)| was_raised), Ok(true));
+    keyspace.server().set_alarm(alarm, true).wait().unwrap();
+    assert_eq!(keyspace.server().set_alarm(alarm, false).wait().map(|(_, was_raised)| was_raised), Ok(true));
     assert_eq!(alarms(&keyspace), []);
 }
 
@@ -250,12 +250,12 @@ fn a_sticky_alarm_is_raised_but_only_an_operator_clears_it() {
     await_that("the alarm is raised", &keyspace, || !alarms(&keyspace).is_empty());
     keyspace.delete_range(everything()).wait().unwrap();
     compact_to_the_end(&keyspace);
-    keyspace.wait_swept(keyspace.revision()).unwrap();
+    keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
     keyspace.flush().unwrap();
     await_review(&keyspace);
     let alarm = Alarm { member: keyspace.status().member, kind: AlarmKind::NoSpace };
     assert_eq!(keyspace.status().alarms, [alarm]);
-    keyspace.set_alarm(alarm, false).wait().unwrap();
+    keyspace.server().set_alarm(alarm, false).wait().unwrap();
     keyspace.put(put("a", "1")).wait().unwrap();
 }
 
@@ -315,7 +315,7 @@ mod slow {
             assert_eq!(keyspace.lease_grant(None, 10).wait(), Err(Error::NoSpace));
             fill_the_rest(&machine);
             machine.clock.advance(11_000);
-            keyspace.poke();
+            keyspace.hooks().poke();
             keyspace.lease_revoke(other).wait().unwrap();
             await_that("the lease runs out", &keyspace, || keyspace.leases().is_empty());
             for n in 0..puts {
@@ -350,7 +350,7 @@ mod slow {
             }
             if n % 2000 == 0 {
                 // A machine with much to do may leave the other thread without a turn for as long as it takes to fill the volume.
-                keyspace.wait_swept(keyspace.revision()).unwrap();
+                keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
             }
             if n == 20_000 {
                 fill_the_rest(&machine);
@@ -365,14 +365,18 @@ mod slow {
 fn the_limit_that_holds_is_named() {
     let (machine, options) = volume(7);
     let keyspace = open(&machine, &options);
-    let of_volume = keyspace.data_limit();
+    let of_volume = keyspace.maintenance().data_limit();
     assert!(of_volume.by_volume && (VOLUME / 5..VOLUME / 2).contains(&of_volume.bytes), "{of_volume:?}");
     let written = fill(&keyspace, 1000);
     assert!(written > 0);
     let status = keyspace.status();
-    assert!(status.used_bytes <= keyspace.data_limit().bytes + MIB, "{status:?}, {:?}", keyspace.data_limit());
+    assert!(
+        status.used_bytes <= keyspace.maintenance().data_limit().bytes + MIB,
+        "{status:?}, {:?}",
+        keyspace.maintenance().data_limit()
+    );
     let quota = Options { quota_bytes: Some(MIB), ..options };
-    let limit = open(&Machine::new(8), &quota).data_limit();
+    let limit = open(&Machine::new(8), &quota).maintenance().data_limit();
     assert_eq!(limit, DataLimit { bytes: MIB, by_volume: false });
 }
 

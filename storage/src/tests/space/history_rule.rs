@@ -33,12 +33,12 @@ fn rewrite(keyspace: &Keyspace, name: &str, versions: usize, value_bytes: usize)
 fn compact_and_settle(keyspace: &Keyspace) {
     keyspace.put(put("later", "")).wait().unwrap();
     compact_to_the_end(keyspace);
-    keyspace.wait_swept(keyspace.revision()).unwrap();
+    keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
 }
 
 /// The length of the value that the kept history has for a key at a revision.
 fn kept_len(keyspace: &Keyspace, name: &str, revision: Revision) -> Option<usize> {
-    let view = keyspace.uneven_history();
+    let view = keyspace.server().uneven_history();
     let version = view.get(name.as_bytes(), RevisionPair::last_of(revision)).unwrap()?;
     Some(view.fetch(&version).unwrap().value.len())
 }
@@ -55,7 +55,7 @@ fn a_put_that_history_cannot_help_costs_none() {
 
     assert_eq!(keyspace.history().oldest_retained(), Revision(1));
     assert_eq!(kept_len(&keyspace, "/secret", deleted), Some(1000));
-    assert_eq!(keyspace.take_history_losses(), []);
+    assert_eq!(keyspace.maintenance().take_history_losses(), []);
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn a_store_that_is_filled_to_the_end_keeps_its_reserves() {
 
     assert_eq!(kept_len(&keyspace, "/conf", Revision(2)), Some(100));
     assert_eq!(kept_len(&keyspace, "/secret", deleted), Some(1000));
-    let [loss] = &keyspace.take_history_losses()[..] else { panic!("one range has lost history") };
+    let [loss] = &keyspace.maintenance().take_history_losses()[..] else { panic!("one range has lost history") };
     let busy = KeyRange::single(key("/busy"));
     assert_eq!((&loss.range, loss.cause, loss.has_deletions), (&busy, LossCause::WaitingWrite, false));
     assert!((1_700_000..2_000_000).contains(&loss.bytes), "{loss:?}");
@@ -84,15 +84,17 @@ fn a_volume_that_others_fill_costs_no_history_while_no_write_waits() {
     (0..20).for_each(|nth| rewrite(&keyspace, &format!("/live/{nth}"), 1, 100_000));
     rewrite(&keyspace, "/conf", 50, 10_000);
     compact_and_settle(&keyspace);
-    let limit = keyspace.data_limit().bytes;
+    let limit = keyspace.maintenance().data_limit().bytes;
 
     fill_the_rest(&machine);
-    await_that("the store sees the full volume", &keyspace, || keyspace.data_limit().bytes < limit / 3 * 2);
-    keyspace.wait_swept(keyspace.revision()).unwrap();
+    await_that("the store sees the full volume", &keyspace, || {
+        keyspace.maintenance().data_limit().bytes < limit / 3 * 2
+    });
+    keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
     machine.disk.remove(Path::new("/others")).unwrap();
 
     assert_eq!(keyspace.history().oldest_retained(), Revision(1));
-    assert_eq!(keyspace.take_history_losses(), []);
+    assert_eq!(keyspace.maintenance().take_history_losses(), []);
 }
 
 #[test]
@@ -106,9 +108,10 @@ fn a_burst_on_one_key_is_found_among_many_small_changes() {
     rewrite(&keyspace, "/secrets/big", 15, 90_000);
     compact_and_settle(&keyspace);
 
-    assert_eq!(keyspace.uneven_history().oldest_retained_of(b"/maps/1"), Revision(1));
+    assert_eq!(keyspace.server().uneven_history().oldest_retained_of(b"/maps/1"), Revision(1));
     assert_eq!(kept_len(&keyspace, "/maps/gone", deleted), Some(100));
-    let losses: Vec<_> = keyspace.take_history_losses().into_iter().map(|loss| (loss.range, loss.cause)).collect();
+    let losses: Vec<_> =
+        keyspace.maintenance().take_history_losses().into_iter().map(|loss| (loss.range, loss.cause)).collect();
     assert_eq!(losses, [(KeyRange::single(key("/secrets/big")), LossCause::Limit)]);
 }
 
@@ -124,13 +127,15 @@ fn deleted_keys_outlast_replaced_versions_even_if_they_weigh_more_and_lie_among_
         names.iter().for_each(|name| rewrite(&keyspace, name, 2, 10_000));
         compact_and_settle(&keyspace);
     }
-    assert!(keyspace.history().oldest_retained() > whole && keyspace.space_use().history_bytes <= 1_000_000);
+    assert!(
+        keyspace.history().oldest_retained() > whole && keyspace.maintenance().space_use().history_bytes <= 1_000_000
+    );
 
     keyspace.defragment().wait().unwrap();
     keyspace.close().unwrap();
     let keyspace = machine.open().unwrap();
     assert!(names.iter().all(|name| kept_len(&keyspace, name, whole) == Some(20_000)));
-    assert!(keyspace.uneven_history().gaps(&KeyRange::all()).all(|gap| gap.keeps_deletions));
+    assert!(keyspace.server().uneven_history().gaps(&KeyRange::all()).all(|gap| gap.keeps_deletions));
     keyspace.verify().unwrap();
 }
 
@@ -143,7 +148,7 @@ fn deletions_that_fill_the_limit_go_oldest_first_in_the_busiest_range() {
 
     assert_eq!(kept_len(&keyspace, "/secrets/db", secret), Some(1000));
     assert_eq!([0, 99].map(|nth| kept_len(&keyspace, &format!("/pods/{nth}"), pods[nth])), [None, Some(10_000)]);
-    let [loss] = &keyspace.take_history_losses()[..] else { panic!("one range has lost history") };
+    let [loss] = &keyspace.maintenance().take_history_losses()[..] else { panic!("one range has lost history") };
     assert_eq!((&loss.range, loss.has_deletions), (&KeyRange::prefix(key("/pods/")), true));
 }
 
@@ -152,14 +157,14 @@ fn history_goes_before_an_expected_compaction_and_only_if_that_is_enough() {
     let keyspace = with_quota(7, u64::MAX);
     rewrite(&keyspace, "/old", 11, 100_000);
     compact_and_settle(&keyspace);
-    keyspace.expect_compaction(true);
+    keyspace.maintenance().expect_compaction(true);
     rewrite(&keyspace, "/hot", 31, 100_000);
-    assert_eq!(keyspace.take_history_losses().len(), 1);
+    assert_eq!(keyspace.maintenance().take_history_losses().len(), 1);
 
     let waiting = keyspace.put(put("/hot", vec![7; 1_400_000]));
     let remedy = || keyspace.inner.shared.published().remedy();
     await_that("the put waits", &keyspace, || remedy() == Some(compaction::space::Remedy::Compact));
-    assert_eq!(keyspace.take_history_losses(), []);
+    assert_eq!(keyspace.maintenance().take_history_losses(), []);
     compact_to_the_end(&keyspace);
 
     waiting.wait().unwrap();
@@ -175,8 +180,11 @@ fn a_member_gives_up_history_for_the_writes_of_others() {
     compact_and_settle(&writer);
 
     (0..25).for_each(|nth| rewrite(&writer, &format!("/live/{nth}"), 1, 100_000));
-    member.barrier().unwrap();
+    member.server().barrier().unwrap();
 
-    await_that("the member is within its quota", &member, || member.space_use().used_bytes < QUOTA);
-    assert_eq!(member.take_history_losses().first().map(|loss| loss.cause), Some(LossCause::WaitingWrite));
+    await_that("the member is within its quota", &member, || member.maintenance().space_use().used_bytes < QUOTA);
+    assert_eq!(
+        member.maintenance().take_history_losses().first().map(|loss| loss.cause),
+        Some(LossCause::WaitingWrite)
+    );
 }

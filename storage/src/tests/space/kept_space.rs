@@ -14,7 +14,7 @@ fn keeping(machine: &Machine, options: &Options, bytes_max: u64) -> Keyspace {
 fn churn(keyspace: &Keyspace, versions: usize, value_bytes: usize) {
     (0..versions).for_each(|_| drop(keyspace.put(put("busy", vec![7; value_bytes])).wait().unwrap()));
     compact_to_the_end(keyspace);
-    keyspace.wait_swept(keyspace.revision()).unwrap();
+    keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn the_oldest_versions_go_at_the_limit_and_all_without_a_policy() {
     let (oldest_retained, (bytes, _)) = (keyspace.history().oldest_retained(), keyspace.history().bytes());
     assert!(oldest_retained <= Revision(8) && bytes <= 200_000, "{bytes} bytes since {oldest_retained}");
     keyspace.keep_history(None).unwrap();
-    keyspace.wait_swept(keyspace.revision()).unwrap();
+    keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
     assert_eq!((keyspace.history().oldest_retained(), keyspace.history().bytes()), (Revision(111), (0, 0)));
     keyspace.close().unwrap();
     let older = Keyspace::older_formats_with(&dir(), &machine.environment(), Some(&HistoryPolicy::new(Duration::MAX)));
@@ -54,7 +54,7 @@ fn no_put_is_refused_while_history_can_free_space_for_it() {
             let refusal = (0..).find_map(|nth| keyspace.put(put(&format!("{nth}"), vec![1; value_bytes])).wait().err());
             assert_eq!(refusal, Some(Error::NoSpace));
             // The two reserves, and less than the put lacks.
-            let kept = keyspace.space_use().history_bytes;
+            let kept = keyspace.maintenance().space_use().history_bytes;
             assert!(kept < 300_000 + 11 * value_bytes as u64 / 10, "{kept} with {quota_bytes:?} and {value_bytes}");
             keyspace.delete_range(everything()).wait().unwrap();
             compact_to_the_end(&keyspace);

@@ -52,7 +52,7 @@ fn the_log_keeps_its_files_while_there_is_work_and_gives_them_back_when_there_is
     // Files that hold values are not reused.
     keyspace.inner.shared.db().value_files().close();
     let log_bytes = || {
-        keyspace.rest();
+        keyspace.hooks().rest();
         let status = keyspace.status();
         status.size_bytes - status.db_bytes
     };

@@ -24,15 +24,15 @@ fn full_of_history(machine: &Machine, options: Options) -> Keyspace {
         keyspace.put(put("busy", vec![7; 100_000])).wait().unwrap();
     }
     compact_to_the_end(&keyspace);
-    keyspace.freeze();
+    keyspace.hooks().freeze();
     run_maintenance(&keyspace);
     assert_eq!(keyspace.history().oldest_retained(), Revision(1));
     keyspace
 }
 
 fn run_maintenance(keyspace: &Keyspace) {
-    keyspace.rest();
-    while keyspace.give_turn().is_some() {}
+    keyspace.hooks().rest();
+    while keyspace.hooks().give_turn().is_some() {}
 }
 
 fn large(name: &str) -> Put {
@@ -44,7 +44,7 @@ fn outcome<T: Send + 'static>(pending: Pending<T>) -> Result<T, Error> {
 }
 
 fn waits<T>(keyspace: &Keyspace, pending: &mut Pending<T>) -> bool {
-    keyspace.rest();
+    keyspace.hooks().rest();
     matches!(Pin::new(pending).poll(&mut Context::from_waker(Waker::noop())), Poll::Pending)
 }
 
@@ -60,7 +60,7 @@ fn other_writes_and_expiries_pass_a_parked_put() {
     outcome(keyspace.lease_revoke(long)).unwrap();
     outcome(keyspace.compact(keyspace.revision().0)).unwrap();
     machine.clock.advance(3000);
-    keyspace.poke();
+    keyspace.hooks().poke();
     await_that("the lease expires", &keyspace, || get(&keyspace, "leased").is_none());
     assert!(waits(&keyspace, &mut parked));
     run_maintenance(&keyspace);
@@ -96,7 +96,7 @@ fn commands_on_the_key_of_a_parked_put_keep_their_order() {
 fn a_parked_deletion_leaves_a_parked_put_its_history_to_drop() {
     let keyspace = full_of_history(&Machine::new(8), small());
     outcome(keyspace.delete_range(delete("other"))).unwrap();
-    keyspace.freeze();
+    keyspace.hooks().freeze();
     run_maintenance(&keyspace);
 
     let parked = keyspace.put(large("a/1"));
@@ -108,7 +108,7 @@ fn a_parked_deletion_leaves_a_parked_put_its_history_to_drop() {
     let understate_free_space = || shared.published().disk.record_free_at_most(0);
     understate_free_space();
     assert_ne!(shared.published().admit_deletion(), Admission::Fits);
-    while keyspace.give_turn().is_some() {
+    while keyspace.hooks().give_turn().is_some() {
         // Each turn ends with a measurement.
         understate_free_space();
     }
@@ -124,11 +124,11 @@ fn a_revocation_follows_a_parked_put_that_joins_or_leaves_its_lease() {
         let id = keyspace.lease_grant(None, 100).wait().unwrap().id;
         let lease = |attached| if attached { PutLease::Attach(id) } else { PutLease::Detach };
         // One frame takes all three commands from the queue.
-        keyspace.hold(true);
+        keyspace.hooks().hold(true);
         let first = keyspace.put(Put { lease: lease(!joins), ..put("a", "") });
         let parked = keyspace.put(Put { lease: lease(joins), ..large("a") });
         let mut revocation = keyspace.lease_revoke(id);
-        keyspace.hold(false);
+        keyspace.hooks().hold(false);
         outcome(first).unwrap();
         assert!(waits(&keyspace, &mut revocation));
         run_maintenance(&keyspace);
@@ -157,7 +157,7 @@ fn no_more_commands_are_parked_than_the_queue_holds() {
     let mut parked = Vec::new();
     for put in [large("a"), put("a", "1"), put("a", "2")] {
         parked.push(keyspace.put(put));
-        keyspace.rest();
+        keyspace.hooks().rest();
     }
     assert_eq!(outcome(keyspace.put(put("a", "3"))), Err(Error::TooManyRequests { queued: 3 }));
     outcome(keyspace.delete_range(delete("other"))).unwrap();
@@ -191,7 +191,7 @@ fn an_end_answers_all_parked_commands() {
             assert_eq!(outcome(parked), Err(Error::NoSpace));
             assert_eq!(outcome(deletion).unwrap().deleted, 1);
             while !closed.is_finished() {
-                keyspace.give_turn();
+                keyspace.hooks().give_turn();
             }
             assert_eq!(closed.join().unwrap(), Err(Error::NoSpace));
         } else {

@@ -47,9 +47,18 @@ fn contents(keyspace: &Keyspace) -> impl PartialEq + std::fmt::Debug + use<> {
     let leases: Vec<_> = (1..=4).map(|id| sources.lease_keys(LeaseId(id)).unwrap()).collect();
     let mut ids = keyspace.leases();
     ids.sort_unstable();
-    let changes = keyspace.stored_changes(Revision(3), keyspace.revision(), usize::MAX).unwrap().first().cloned();
+    let changes =
+        keyspace.server().stored_changes(Revision(3), keyspace.revision(), usize::MAX).unwrap().first().cloned();
     let keys = keyspace.range(&RangeRequest::new(KeyRange::all())).unwrap().kvs;
-    (keys, changes, ids, leases, sources.marks(None, 1000).unwrap(), keyspace.access(), keyspace.status().alarms)
+    (
+        keys,
+        changes,
+        ids,
+        leases,
+        sources.marks(None, 1000).unwrap(),
+        keyspace.server().access(),
+        keyspace.status().alarms,
+    )
 }
 
 #[test]
@@ -68,8 +77,8 @@ fn a_power_cut_after_any_partial_flush_leaves_the_same_state() {
                 9..=24 => drop(keyspace.put(put(&long_name(round % 7), "").with_lease(lease)).wait()),
                 25 | 26 => {
                     let alarm = Alarm { member: MemberId(7), kind: AlarmKind::NoSpace };
-                    keyspace.set_alarm(alarm, true).wait().unwrap();
-                    keyspace.set_alarm(alarm, false).wait().unwrap();
+                    keyspace.server().set_alarm(alarm, true).wait().unwrap();
+                    keyspace.server().set_alarm(alarm, false).wait().unwrap();
                 }
                 _ => put_all(&keyspace, (0..12).map(|step| put(&long_name((round + 163 * step) % STORED_KEYS), "new"))),
             }
@@ -77,12 +86,12 @@ fn a_power_cut_after_any_partial_flush_leaves_the_same_state() {
         }
         let expected = contents(&keyspace);
         others_fill(&machine);
-        keyspace.freeze();
+        keyspace.hooks().freeze();
 
         let mut flushes = 0;
-        while keyspace.memtable_awaits_flush() {
+        while keyspace.hooks().memtable_awaits_flush() {
             let before = keyspace.inner.shared.view().sources.db.applied().position;
-            assert_eq!(keyspace.give_turn(), Some("flush"));
+            assert_eq!(keyspace.hooks().give_turn(), Some("flush"));
             assert!(keyspace.inner.shared.view().sources.db.applied().position > before);
             flushes += 1;
 
@@ -149,7 +158,7 @@ fn deleting_gets_a_volume_out_that_others_fill_before_a_flush_and_leases_expire_
     await_that("puts are refused", &keyspace, || keyspace.put(put("more", "")).wait() == Err(Error::NoSpace));
 
     machine.clock.advance(11_000);
-    keyspace.poke();
+    keyspace.hooks().poke();
     await_that("the lease expires", &keyspace, || get(&keyspace, "lock").is_none());
     for batch in 0..STORED_KEYS / 100 {
         let deleted = keyspace.delete_range(DeleteRange::prefix(format!("stored/{batch:03}")).unwrap()).wait();
@@ -186,7 +195,7 @@ fn a_filled_volume_without_its_ballast_refuses_deletions_until_it_has_space_and_
 
     machine.clock.advance(11_000);
     machine.disk.set_capacity(4096 * MIB);
-    keyspace.poke();
+    keyspace.hooks().poke();
     await_that("the lease expires", &keyspace, || get(&keyspace, "lock").is_none());
     await_that("deletions are taken", &keyspace, || delete(deleted) == Ok(1));
     let left = keyspace.range(&RangeRequest::new(KeyRange::all())).unwrap().count;

@@ -17,7 +17,7 @@ fn a_watch_with_a_long_way_to_go_holds_up_no_other() {
     while keyspace.inner.hub.reached() < keyspace.revision() {
         std::thread::yield_now();
     }
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(everything(2));
     (0..3).for_each(|_| stream.create(everything(401)));
     let mut steps = 0;
@@ -44,7 +44,7 @@ fn threads_that_catch_up_at_once_deliver_nothing_twice() {
         keyspace.put(put("a", vec![n; 20_000])).wait().unwrap();
     }
     keyspace.flush().unwrap();
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(everything(2));
     gate.set("slow", Meets::Wait);
     std::thread::scope(|scope| {
@@ -77,7 +77,7 @@ fn a_watch_created_below_the_compacted_revision_while_another_catches_up_gets_no
         keyspace.put(put("a", format!("{n}"))).wait().unwrap();
     }
     keyspace.compact(150).wait().unwrap();
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     let done = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -100,7 +100,7 @@ fn a_watch_created_below_the_compacted_revision_while_another_catches_up_gets_no
 #[test]
 fn progress_does_not_pile_up_for_a_reader_that_does_not_read() {
     let keyspace = Machine::new(1).open().unwrap();
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec { progress_notify: true, ..WatchSpec::new(KeyRange::all()) });
     for _ in 0..10_000 {
         stream.tick();

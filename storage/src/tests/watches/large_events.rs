@@ -62,7 +62,7 @@ fn a_step_of_catching_up_counts_previous_versions() {
     (0..KEYS).for_each(|number| drop(keyspace.delete_range(delete(&name(number))).wait().unwrap()));
     await_hub(&keyspace);
 
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(with_previous(KeyRange::all(), from));
     while stream.is_behind() {
         stream.catch_up().unwrap();
@@ -74,7 +74,7 @@ fn a_step_of_catching_up_counts_previous_versions() {
 fn a_large_revision_comes_in_chunks_from_memory_and_from_the_file() {
     for is_flushed in [false, true] {
         let keyspace = filled();
-        let stream = keyspace.watch_stream();
+        let stream = keyspace.server().watch_stream();
         stream.create(with_previous(KeyRange::all(), keyspace.revision().next()));
         let revision = delete_all(&keyspace);
         if is_flushed {
@@ -102,7 +102,7 @@ fn a_large_revision_shares_no_message_and_stays_whole_for_the_library() {
     let from = keyspace.delete_range(delete(&name(0))).wait().unwrap().revision;
     delete_all(&keyspace);
 
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(with_previous(KeyRange::all(), from));
     while stream.is_behind() {
         stream.catch_up().unwrap();
@@ -124,7 +124,7 @@ fn a_revision_of_very_many_keys_comes_in_chunks_too() {
     let revision = delete_all(&keyspace);
     keyspace.flush().unwrap();
 
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec { prev_kv: false, ..with_previous(KeyRange::all(), revision) });
     let chunks = chunks(&stream.catch_up_in_pieces().unwrap()[0]);
     assert!(chunks.len() > 5);
@@ -135,7 +135,7 @@ fn a_revision_of_very_many_keys_comes_in_chunks_too() {
 fn a_compaction_ends_a_reader_and_never_changes_its_events() {
     let keyspace = filled();
     let revision = delete_all(&keyspace);
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(with_previous(KeyRange::all(), revision));
     let mut reader = stream.catch_up_in_pieces().unwrap()[0].reader();
     reader.next_piece().unwrap();

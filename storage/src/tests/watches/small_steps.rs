@@ -22,7 +22,8 @@ fn the_committer_delivers_only_for_a_server_few_watches_and_previous_values_in_m
         if is_flushed {
             keyspace.flush().unwrap();
         }
-        let stream = if is_server { keyspace.server().watch_stream() } else { keyspace.watch_stream() };
+        let stream =
+            if is_server { keyspace.server().nonblocking_watch_stream() } else { keyspace.server().watch_stream() };
         for _ in 0..watches {
             stream.create(WatchSpec { prev_kv: true, ..WatchSpec::new(KeyRange::single(key("a"))) });
         }

@@ -32,9 +32,9 @@ fn revisions(messages: &[WatchMessage]) -> Vec<i64> {
 fn a_watch_that_nobody_reads_falls_behind_and_still_gets_everything_once() {
     let machine = Machine::new(1);
     let keyspace = machine.open().unwrap();
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec { prev_kv: true, ..spec("a") });
-    let other = keyspace.watch_stream();
+    let other = keyspace.server().watch_stream();
     other.create(spec("b"));
     for n in 0..500 {
         keyspace.put(put("a", vec![n as u8; 300])).wait().unwrap();
@@ -76,7 +76,7 @@ fn a_watch_overtaken_by_compaction_is_ended_with_the_compacted_revision() {
     while keyspace.inner.hub.reached() < keyspace.revision() {
         std::thread::yield_now();
     }
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec { start: StartAt::Revision(3), ..spec("a") });
     keyspace.compact(8).wait().unwrap();
     let messages = read_until(&stream, |message| matches!(message, WatchMessage::Compacted { .. }));
@@ -103,7 +103,7 @@ fn a_watch_overtaken_by_compaction_is_ended_with_the_compacted_revision() {
 fn a_watch_in_the_future_is_silent_until_then_and_holds_back_progress() {
     let machine = Machine::new(1);
     let keyspace = machine.open().unwrap();
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec { start: StartAt::Revision(5), ..spec("a") });
     stream.request_progress();
     for n in 2..=6 {
@@ -125,7 +125,7 @@ fn a_watch_in_the_future_is_silent_until_then_and_holds_back_progress() {
 fn a_write_is_delivered_without_a_visit_to_idle_streams() {
     let keyspace = Machine::new(1).open().unwrap();
     let [idle, busy] = ["idle", "busy"].map(|name| {
-        let stream = keyspace.watch_stream();
+        let stream = keyspace.server().watch_stream();
         stream.create(spec(name));
         stream
     });
@@ -155,7 +155,7 @@ fn a_write_is_delivered_without_a_visit_to_idle_streams() {
 fn periodic_progress_pauses_after_an_event() {
     let machine = Machine::new(1);
     let keyspace = machine.open().unwrap();
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec { progress_notify: true, ..spec("a") });
     keyspace.put(put("a", "1")).wait().unwrap();
     read_until(&stream, |message| matches!(message, WatchMessage::Events { .. }));
@@ -169,7 +169,7 @@ fn periodic_progress_pauses_after_an_event() {
 fn all_changes_of_a_transaction_come_in_one_message_in_order() {
     let machine = Machine::new(1);
     let keyspace = machine.open().unwrap();
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec::new(KeyRange::all()));
     let from = DeleteRange { range: KeyRange { start: key("a"), end: RangeEnd::Open }, prev_kv: false };
     let success = vec![Op::Put(put("z", "1")), Op::Put(put("a", "1")), Op::DeleteRange(from)];
@@ -195,7 +195,7 @@ fn all_changes_of_a_transaction_come_in_one_message_in_order() {
 fn closing_ends_every_stream() {
     let machine = Machine::new(1);
     let keyspace = machine.open().unwrap();
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(spec("a"));
     keyspace.close().unwrap();
     let messages = read_until(&stream, |message| matches!(message, WatchMessage::Ended));
@@ -217,7 +217,7 @@ fn watches_that_take_the_same_share_one_list_and_filters_their_own() {
     let machine = Machine::new(1);
     let keyspace = machine.open().unwrap();
     keyspace.put(put("b", "old")).wait().unwrap();
-    let streams = [keyspace.watch_stream(), keyspace.watch_stream()];
+    let streams = [keyspace.server().watch_stream(), keyspace.server().watch_stream()];
     for stream in &streams {
         stream.create(WatchSpec::new(KeyRange::all()));
         stream.create(WatchSpec { prev_kv: true, ..WatchSpec::new(KeyRange::all()) });
@@ -269,7 +269,7 @@ fn watches_that_take_the_same_share_one_list_and_filters_their_own() {
 fn a_thread_that_sleeps_in_recv_is_woken_by_events_and_by_the_end() {
     let machine = Machine::new(1);
     let keyspace = machine.open().unwrap();
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec::new(KeyRange::all()));
     assert!(matches!(stream.recv().unwrap()[..], [WatchMessage::Created { .. }]));
     let asleep = || {

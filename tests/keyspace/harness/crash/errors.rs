@@ -181,7 +181,7 @@ impl Case<'_> {
         let mut allowed = life.allowed_after(error);
         if matches!(error, Error::NoSpace) {
             // A refusal: it goes on, maybe with an alarm in the log that nobody waited for.
-            life.keyspace.rest();
+            life.keyspace.hooks().rest();
             let status = life.keyspace.status();
             let (applied, alarms) = (status.applied.0, status.alarms);
             let after = World { applied, alarms, digest: None, marked: None, ..life.world().clone() };
@@ -189,7 +189,7 @@ impl Case<'_> {
             allowed.push(Arc::new(after));
             return Ok(allowed);
         }
-        if life.keyspace.barrier().is_err() {
+        if life.keyspace.server().barrier().is_err() {
             let put = Put {
                 key: Key::new("late").expect("not empty"),
                 value: PutValue::Set("1".into()),
@@ -223,7 +223,7 @@ impl Case<'_> {
 
     fn open(&mut self, disk: &SimFs, allowed: &[Arc<World>]) -> Result<Arc<World>, Wrong> {
         let keyspace = open(disk, self.clock, self.rng.number(), options())?;
-        keyspace.rest();
+        keyspace.hooks().rest();
         let world = World::find(allowed, &keyspace)?;
         world.check(&keyspace, &mut self.rng)?;
         self.tally.images += 1;

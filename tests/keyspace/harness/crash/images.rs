@@ -256,7 +256,7 @@ impl Cut<'_> {
         // A small bound makes recovery bring parts to base.
         let options = Options { memtable_changes: *self.rng.pick(&[6, 1_000_000]), ..options() };
         let keyspace = open(image, self.clock, self.rng.number(), options)?;
-        keyspace.rest();
+        keyspace.hooks().rest();
         let world = World::find(allowed, &keyspace)?;
         world.check(&keyspace, &mut self.rng)?;
         self.tally.images += 1;

@@ -70,7 +70,7 @@ impl Life {
     /// Opens a keyspace that must contain one of these.
     pub fn begin(disk: &SimFs, clock: &Arc<HandClock>, allowed: &[Arc<World>], seed: u64) -> Result<Life, Wrong> {
         let keyspace = open(disk, clock, seed, options())?;
-        keyspace.rest();
+        keyspace.hooks().rest();
         let world = World::find(allowed, &keyspace)?;
         let mut life = Life {
             disk: disk.clone(),
@@ -116,7 +116,7 @@ impl Life {
             58..60 => self.alarm(),
             60..63 => self.expiry(),
             63..71 => {
-                self.keyspace.freeze();
+                self.keyspace.hooks().freeze();
                 Ok(())
             }
             71..97 => self.turn().map(drop),
@@ -128,10 +128,10 @@ impl Life {
     pub fn settle(&mut self) -> Result<(), Wrong> {
         // Twice: what came after a part that waits becomes one only then.
         for _ in 0..2 {
-            self.keyspace.freeze();
+            self.keyspace.hooks().freeze();
             while self.turn()?.is_some() {}
             // After a flush has found no space, one turn only measures the volume.
-            if self.keyspace.memtable_awaits_flush() {
+            if self.keyspace.hooks().memtable_awaits_flush() {
                 while self.turn()?.is_some() {}
             }
         }
@@ -141,7 +141,7 @@ impl Life {
     /// A turn of the maintenance thread; what it did.
     pub fn turn(&mut self) -> Result<Option<&'static str>, Wrong> {
         self.mark(Mark::Turn);
-        let task = self.keyspace.give_turn();
+        let task = self.keyspace.hooks().give_turn();
         self.mark(Mark::Turned(task.unwrap_or("nothing")));
         Ok(task)
     }
@@ -150,11 +150,11 @@ impl Life {
     pub fn defragment(&mut self) -> Result<(), Wrong> {
         self.settle()?;
         self.defrags.push(self.keyspace.defragment());
-        self.keyspace.rest();
+        self.keyspace.hooks().rest();
         for _ in 0..self.rng.below(25) {
             match self.rng.below(10) {
                 0 | 1 => self.request()?,
-                2 => self.keyspace.freeze(),
+                2 => self.keyspace.hooks().freeze(),
                 _ => drop(self.turn()?),
             }
         }
@@ -227,9 +227,9 @@ impl Life {
         if let [request] = requests {
             answers.push(run(&self.keyspace, request));
         } else {
-            self.keyspace.hold(true);
+            self.keyspace.hooks().hold(true);
             let waiting: Vec<_> = requests.iter().map(|request| send(&self.keyspace, request)).collect();
-            self.keyspace.hold(false);
+            self.keyspace.hooks().hold(false);
             answers.extend(waiting.into_iter().map(|waiting| waiting()));
         }
         let failed = answers.iter().filter(|answer| matches!(answer, Err(Failure::By(error)) if error.is_final()));
@@ -261,7 +261,7 @@ impl Life {
 
     fn end_step(&mut self) -> Result<(), Wrong> {
         self.mark(Mark::Answered(self.worlds.len() - 1));
-        self.keyspace.rest();
+        self.keyspace.hooks().rest();
         let mut world = self.begun.take().expect("a step is ended that was begun");
         let learned = world.learn(&self.keyspace);
         // It was acknowledged, whatever else cannot be read.
@@ -278,7 +278,7 @@ impl Life {
         let alarm = Alarm { member: self.keyspace.status().member, kind: AlarmKind::NoSpace };
         let alarms = if raised { vec![alarm] } else { Vec::new() };
         self.begin_step(World { alarms, ..self.world().clone() });
-        self.keyspace.set_alarm(alarm, raised).wait()?;
+        self.keyspace.server().set_alarm(alarm, raised).wait()?;
         self.end_step()
     }
 
@@ -292,10 +292,10 @@ impl Life {
         self.clock.advance(Duration::from_secs(SHORT_TTL as u64 + 1));
         let Some((world, _)) = self.world().after(&Request::Revoke(SHORT)) else { return Ok(()) };
         self.begin_step(world);
-        self.keyspace.poke();
-        self.keyspace.rest();
+        self.keyspace.hooks().poke();
+        self.keyspace.hooks().rest();
         if self.keyspace.leases().contains(&LeaseId(SHORT)) {
-            self.keyspace.barrier().map_err(|_| Error::OutcomeUnknown)?;
+            self.keyspace.server().barrier().map_err(|_| Error::OutcomeUnknown)?;
             if self.disk.has_failed() {
                 // The log had no space for it: it is tried again later, and nobody waits for an answer.
                 return Err(Wrong::Error(Error::NoSpace));

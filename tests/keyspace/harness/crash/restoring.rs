@@ -74,7 +74,7 @@ impl Restore {
                 open(rng.number())?
             }
         };
-        keyspace.rest();
+        keyspace.hooks().rest();
         self.world.check_content(&keyspace, rng)?;
         self.world.check_leases(&keyspace)?;
         keyspace.verify()?;

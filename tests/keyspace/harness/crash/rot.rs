@@ -87,7 +87,7 @@ fn damages(seed: u64, numbers: Range<u64>, tally: &mut Tally) -> Result<(), Stop
     let lead = || {
         let mut life = Life::begin(&disk, &clock, &[Arc::new(World::new())], seed)?;
         life.steps(STEPS)?;
-        life.keyspace.freeze();
+        life.keyspace.hooks().freeze();
         while flushed && life.turn()?.is_some() {}
         Ok(life.world().clone())
     };
@@ -168,7 +168,7 @@ impl Case<'_> {
             Err(Error::Corrupt { .. } | Error::WalMismatch { .. } | Error::Io { .. }) => return Ok(End::Refused),
             opened => opened?,
         };
-        keyspace.rest();
+        keyspace.hooks().rest();
         let applied = keyspace.status().applied.0;
         if self.torn && applied + 1 == self.world.applied {
             return Ok(End::Torn);
@@ -238,7 +238,7 @@ impl Case<'_> {
             life.clear_alarm()?;
             life.steps(STEPS_AFTER)?;
             life.settle()?;
-            life.keyspace.barrier()?;
+            life.keyspace.server().barrier()?;
             let world = life.world().clone();
             let case = Case { clock: self.clock, world: &Arc::new(world), torn: false };
             case.read(&life.keyspace)?.is_right()?;

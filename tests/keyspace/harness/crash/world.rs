@@ -72,7 +72,7 @@ pub fn stored_changes(keyspace: &Keyspace, upto: Revision) -> Result<Vec<Arc<Cha
     let mut all: Vec<Arc<Change>> = Vec::new();
     loop {
         let from = all.last().map_or(Revision(1), |last| last.at.main.next());
-        let more = keyspace.stored_changes(from, upto, usize::MAX)?;
+        let more = keyspace.server().stored_changes(from, upto, usize::MAX)?;
         if more.is_empty() {
             return Ok(all);
         }

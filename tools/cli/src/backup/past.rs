@@ -209,7 +209,7 @@ fn open_temporary<E: From<storage::Error>>(
     // Maintenance would fail without it, so its thread gets a single turn, which shows that it has started.
     options.tuning.by_turns = true;
     let keyspace = Keyspace::open(&dir, options.clone(), environment)?;
-    keyspace.give_turn();
+    keyspace.hooks().give_turn();
     Ok(ApiClient::of_keyspace(keyspace, &options))
 }
 

@@ -100,7 +100,7 @@ impl AgeCompactor {
     /// In a cluster only the leader compacts. The other members still sample, so that a new leader knows the ages of
     /// revisions.
     fn may_compact(&self, keyspace: &Keyspace) -> bool {
-        keyspace.keeps_time() && keyspace.now() >= self.grace_end
+        keyspace.replica().keeps_time() && keyspace.now() >= self.grace_end
     }
 }
 

@@ -73,7 +73,7 @@ impl Defragmenter {
         Ok(Sizes {
             file: status.db_bytes,
             rewritten: status.db_bytes_if_rewritten,
-            free: keyspace.free_bytes()?,
+            free: keyspace.maintenance().free_bytes()?,
             log: wal.max(u64::from(flushed < status.compacted)),
             revision: status.revision.0,
         })

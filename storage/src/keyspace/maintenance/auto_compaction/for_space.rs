@@ -51,7 +51,7 @@ impl SpaceCompactor {
         let Some(deficit) = deficit else {
             self.awaited_since = None;
             self.rests_until = Duration::ZERO;
-            keyspace.expect_compaction(true);
+            keyspace.maintenance().expect_compaction(true);
             return None;
         };
         let is_due =
@@ -65,7 +65,7 @@ impl SpaceCompactor {
             Err(Error::Stopped | Error::TooManyRequests { .. }) => None,
             Err(error) => {
                 self.rests_until = keyspace.pause_time() + RETRY;
-                keyspace.expect_compaction(false);
+                keyspace.maintenance().expect_compaction(false);
                 Some(UpkeepEvent::EarlyCompactionFailed(error))
             }
         }
@@ -81,7 +81,7 @@ impl SpaceCompactor {
             keyspace.expect_gain(gain);
             return Ok(None);
         }
-        keyspace.expect_compaction(true);
+        keyspace.maintenance().expect_compaction(true);
 
         let now = keyspace.pause_time();
         let waited = now.saturating_sub(*self.awaited_since.get_or_insert(now));
@@ -91,7 +91,7 @@ impl SpaceCompactor {
         let Some(revision) = target.choose(waited, oldest_read) else { return Ok(None) };
 
         let overtook_reader = oldest_read(status.compacted).is_some_and(|read| read < revision);
-        let space = keyspace.space_use();
+        let space = keyspace.maintenance().space_use();
         keyspace.compact_within(revision, self.settings.timeout)?;
         self.awaited_since = None;
         Ok(Some(UpkeepEvent::CompactedEarly { revision, current: status.revision, space, overtook_reader }))

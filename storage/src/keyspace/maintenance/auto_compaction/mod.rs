@@ -14,6 +14,7 @@ use std::time::Duration;
 use compaction::{Fullness, Policy};
 
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::MaintenanceHandle;
 use crate::keyspace::kept_history::compaction_plan::CompactionCause;
 use crate::keyspace::lifecycle::open;
 use crate::keyspace::maintenance::auto_compaction::by_age::AgeCompactor;
@@ -62,7 +63,7 @@ impl Keyspace {
             }
         };
 
-        self.expect_compaction(settings.early != EarlyCompaction::Never);
+        self.maintenance().expect_compaction(settings.early != EarlyCompaction::Never);
         let thread = open::spawn("compactor", &self.inner.shared, run, |_| ())?;
         let earlier = lock(&self.inner.resources).compactor.replace(thread);
         assert!(earlier.is_none(), "a keyspace has one upkeep thread");
@@ -95,25 +96,10 @@ impl Keyspace {
         self.spawn_upkeep(settings, by_age, report)
     }
 
-    /// Starts the thread with a server's settings. It ends with the keyspace. `report` must not block. Errors: `Io` if
-    /// the thread cannot start.
-    ///
-    /// # Panics
-    ///
-    /// If the keyspace has that thread already.
-    #[doc(hidden)]
-    pub fn start_upkeep(
-        &self,
-        settings: UpkeepSettings,
-        report: impl Fn(UpkeepEvent) + Send + 'static,
-    ) -> Result<(), Error> {
-        self.spawn_upkeep(settings, AgeCompactor::new(settings).after_grace(self), report)
-    }
-
     fn poll_interval(&self) -> Duration {
         // `u64::MAX` means that this thread has not yet counted what an early compaction would free.
         let may_be_awaited = self.inner.shared.published().retention.compactable == u64::MAX;
-        if may_be_awaited && Fullness::of(&self.space_use()).is_near_limit() {
+        if may_be_awaited && Fullness::of(&self.maintenance().space_use()).is_near_limit() {
             POLL_INTERVAL_NEAR_LIMIT
         } else {
             POLL_INTERVAL
@@ -132,7 +118,7 @@ impl Keyspace {
     /// The oldest revision that an unsynced watch still needs, among those whose next revision is at least `from`. It
     /// is the revision before the watch's next event, which has the previous values.
     fn oldest_watched(&self, from: Revision) -> Option<Revision> {
-        self.oldest_awaited(from).map(|awaited| Revision(awaited.0 - 1))
+        self.maintenance().oldest_awaited(from).map(|awaited| Revision(awaited.0 - 1))
     }
 
     /// Compacts at `target`, and waits for the outcome. It is no error if a client has compacted that far already.
@@ -145,6 +131,22 @@ impl Keyspace {
             Ok(None) => Err(Error::OutcomeUnknown),
             Err(error) => Err(error),
         }
+    }
+}
+
+impl MaintenanceHandle<'_> {
+    /// Starts the thread with a server's settings. It ends with the keyspace. `report` must not block. Errors: `Io` if
+    /// the thread cannot start.
+    ///
+    /// # Panics
+    ///
+    /// If the keyspace has that thread already.
+    pub fn start_upkeep(
+        self,
+        settings: UpkeepSettings,
+        report: impl Fn(UpkeepEvent) + Send + 'static,
+    ) -> Result<(), Error> {
+        self.0.spawn_upkeep(settings, AgeCompactor::new(settings).after_grace(self.0), report)
     }
 }
 

@@ -43,7 +43,7 @@ impl EarlyCompaction {
     pub fn applies_to(self, keyspace: &Keyspace) -> Result<bool, Error> {
         match self {
             EarlyCompaction::Never => Ok(false),
-            EarlyCompaction::UnderApiserver => keyspace.has_apiserver_compactor(),
+            EarlyCompaction::UnderApiserver => keyspace.maintenance().has_apiserver_compactor(),
             EarlyCompaction::Always => Ok(true),
         }
     }

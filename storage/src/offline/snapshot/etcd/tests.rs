@@ -205,7 +205,7 @@ fn users_and_roles_come_along() {
     let me = access::User::new(Some(access::PasswordHash("hash".into())), ["r".into()].into());
     let users = [("me".into(), me), ("tls".into(), access::User::new(None, [].into()))];
     let role = access::Role::new(vec![access::Permission { kind: 2, key: "a".into(), range_end: "c".into() }]);
-    assert_eq!(*machine.open().access(), access::Access::new(true, 9, users, [("r".into(), role)]));
+    assert_eq!(*machine.open().server().access(), access::Access::new(true, 9, users, [("r".into(), role)]));
 }
 
 #[test]

@@ -183,7 +183,7 @@ impl<'a> Replay<'a> {
         // etcd has applied these deletions, so none may be refused.
         let builder = Keyspace::builder(dir).options(options).deletion_bytes(usize::MAX);
         let keyspace = builder.environment(Environment { clock, ..environment.clone() }).open().map_err(Error::from)?;
-        keyspace.allow_commands_up_to(LARGE_COMMAND_BYTES_MAX);
+        keyspace.server().allow_commands_up_to(LARGE_COMMAND_BYTES_MAX);
 
         let requests = std::mem::take(&mut self.requests);
         let applied = requests.into_iter().try_for_each(|request| {
@@ -205,7 +205,8 @@ impl<'a> Replay<'a> {
 
     fn apply_one(&mut self, keyspace: &Keyspace, request: LoggedRequest) -> Result<Verdict, Error> {
         let LoggedRequest { caller, action, .. } = request;
-        let by_rights = EtcdRights::new(keyspace, &keyspace.access(), &caller, self.release).authorize(&action)?;
+        let by_rights =
+            EtcdRights::new(keyspace, &keyspace.server().access(), &caller, self.release).authorize(&action)?;
         let by_alarms = self.alarms.iter().map(|alarm| verdict::under_alarm(alarm.kind, &action));
         let verdict = by_alarms.fold(by_rights, Verdict::max);
         if verdict != Verdict::Allowed {
@@ -213,9 +214,9 @@ impl<'a> Replay<'a> {
         }
 
         match action {
-            Action::Put(put) => _ = keyspace.commit_put(put).wait()?,
-            Action::Delete(range) => _ = keyspace.commit_delete_range(range).wait()?,
-            Action::Txn(txn) => _ = keyspace.commit_txn(txn, usize::MAX).wait()?,
+            Action::Put(put) => _ = keyspace.server().commit_put(put).wait()?,
+            Action::Delete(range) => _ = keyspace.server().commit_delete_range(range).wait()?,
+            Action::Txn(txn) => _ = keyspace.server().commit_txn(txn, usize::MAX).wait()?,
             Action::Compact(revision) => _ = keyspace.compact(revision).wait()?,
             Action::Grant { lease, ttl } => _ = keyspace.lease_grant(Some(lease), ttl).wait()?,
             Action::Revoke(lease) => _ = keyspace.lease_revoke(lease).wait()?,
@@ -228,7 +229,7 @@ impl<'a> Replay<'a> {
 
     fn raise_corrupt_alarms(&self, keyspace: &Keyspace) -> Result<(), Error> {
         let mut corrupt = self.alarms.iter().filter(|alarm| alarm.kind == AlarmKind::Corrupt);
-        corrupt.try_for_each(|alarm| keyspace.set_alarm(*alarm, true).wait().map(drop))
+        corrupt.try_for_each(|alarm| keyspace.server().set_alarm(*alarm, true).wait().map(drop))
     }
 
     /// For an entry that can be applied here. False if it is left out.
@@ -252,7 +253,7 @@ impl<'a> Replay<'a> {
 /// For these changes etcd asks for the role `root`, however old the token is.
 fn change_access(keyspace: &Keyspace, caller: &Caller, change: AccessChange) -> Result<Verdict, Error> {
     let is_grant = matches!(change, AccessChange::GrantPermission(..));
-    Ok(match keyspace.on_behalf_of(Caller::Named(caller.name().into())).change_access(change).wait()? {
+    Ok(match keyspace.server().on_behalf_of(Caller::Named(caller.name().into())).change_access(change).wait()? {
         Ok(_) => Verdict::Allowed,
         // Early releases grant a permission that covers no key.
         Err(AccessError::InvalidChange) if is_grant => Verdict::Disputed,
