@@ -76,27 +76,27 @@ impl Catalog {
 
     /// The end of the newest object of a timeline.
     pub(crate) fn end_of(&self, id: TimelineId) -> Option<Point> {
-        self.line(id)?.newest()
+        self.timeline(id)?.newest()
     }
 
     /// The timelines, oldest first.
-    pub fn lines(&self) -> impl DoubleEndedIterator<Item = &TimelineObjects> {
+    pub fn timelines(&self) -> impl DoubleEndedIterator<Item = &TimelineObjects> {
         self.timelines.values()
     }
 
     /// One timeline.
-    pub fn line(&self, id: TimelineId) -> Option<&TimelineObjects> {
+    pub fn timeline(&self, id: TimelineId) -> Option<&TimelineObjects> {
         self.timelines.get(&id)
     }
 
     /// True if there is neither a full snapshot nor an incremental.
     pub fn is_empty(&self) -> bool {
-        self.lines().all(|timeline| timeline.objects.is_empty())
+        self.timelines().all(|timeline| timeline.objects.is_empty())
     }
 
     /// The highest revision of any timeline.
     pub fn highest_revision(&self) -> Revision {
-        self.lines().filter_map(TimelineObjects::newest).map(|newest| newest.revision).max().unwrap_or_default()
+        self.timelines().filter_map(TimelineObjects::newest).map(|newest| newest.revision).max().unwrap_or_default()
     }
 
     /// Leaves out the empty objects. A writer empties a truncated object if it may not delete it.
@@ -109,7 +109,7 @@ impl Catalog {
     /// snapshot does not count, because an interrupted pruning leaves such remains.
     pub(crate) fn lacks_full_snapshot_of(&self, timeline: &TimelineObjects) -> bool {
         let oldest_full_snapshot_ms =
-            self.lines().flat_map(TimelineObjects::fulls).map(|full_snapshot| full_snapshot.name.end.time_ms).min();
+            self.timelines().flat_map(TimelineObjects::fulls).map(|full_snapshot| full_snapshot.name.end.time_ms).min();
         timeline.fulls().next().is_none()
             && timeline.newest().is_some_and(|newest| Some(newest.time_ms) > oldest_full_snapshot_ms)
     }
@@ -146,7 +146,7 @@ impl TimelineObjects {
     }
 
     /// The incrementals, oldest first.
-    pub fn pieces(&self) -> impl DoubleEndedIterator<Item = &StoredObject> {
+    pub fn incrementals(&self) -> impl DoubleEndedIterator<Item = &StoredObject> {
         self.objects.iter().filter(|object| !object.name.is_full())
     }
 
@@ -179,9 +179,9 @@ impl TimelineObjects {
 
     /// The incrementals after the last span. Those that would connect them to it are lost, or their uploads did not
     /// finish.
-    pub fn stray_pieces(&self) -> impl DoubleEndedIterator<Item = &StoredObject> {
+    pub fn stray_incrementals(&self) -> impl DoubleEndedIterator<Item = &StoredObject> {
         let last = self.spans().pop().map(|span| span.last).unwrap_or_default();
-        self.pieces().filter(move |incremental| incremental.name.end > last)
+        self.incrementals().filter(move |incremental| incremental.name.end > last)
     }
 }
 

@@ -29,7 +29,7 @@
 //! | decide which store may write | `ownership` | [`Catalog::admission`] |
 //! | find objects that a wrong clock has dated | `misdating` | [`Misdating`] |
 //! | write and prune | `writing` | [`FullSnapshotUpload`], [`IncrementalCutter`], [`Pruning`] |
-//! | restore and check | `reading` | [`RestorePlan`], [`Reader`], [`check_line`] |
+//! | restore and check | `reading` | [`RestorePlan`], [`Reader`], [`check_timeline`] |
 //!
 //! `typed_file` reads files that people edit, such as keys and passwords. The server uses it for its own files too.
 //!
@@ -40,17 +40,9 @@
 //!
 //! The Cargo feature `backup` adds the libraries for buckets and encryption. Without it, [`Bucket::open`] always fails.
 //!
-//! # Older words
+//! # Stored words
 //!
-//! Stored names, and released functions, fields and variants, keep the words with which they were released.
-//!
-//! | in a name | means |
-//! |---|---|
-//! | `line` | timeline |
-//! | `piece` | incremental |
-//! | `full` | full snapshot |
-//! | `hold` | a pin, which keeps changes from compaction |
-//! | `damage`, `Damaged` | corruption |
+//! Object names, flags and messages say `line` for a timeline, `piece` for an incremental, and `full` for a full snapshot.
 
 mod bucket;
 mod catalog;
@@ -59,7 +51,6 @@ mod format;
 mod misdating;
 mod ownership;
 mod reading;
-mod released;
 #[cfg(all(test, feature = "backup"))]
 mod tests;
 mod typed_file;
@@ -76,12 +67,10 @@ pub use format::point::Point;
 pub use format::timeline::{TimelineId, TimelineKey, TimelineParent};
 pub use misdating::Misdating;
 pub use ownership::{Admission, OwnerConflict, Ownership, StoreOrigin};
-pub use reading::check::{CheckReport, TimelineCheck, check_line};
+pub use reading::check::{CheckReport, TimelineCheck, check_timeline};
 pub use reading::choice::{Moment, RestoreRequest};
 pub use reading::download::{Download, Progress, Reader, RestorePlan};
 pub use reading::import::RestoreReport;
-pub use released::{RestoreChoice, check};
-#[doc(hidden)]
 pub use typed_file::{TypedFile, TypedFileError};
 pub use writing::cutter::{IncrementalCutter, Round};
 pub use writing::full_snapshot::FullSnapshotUpload;
@@ -89,11 +78,3 @@ pub use writing::losses::{Loss, LossWatch};
 pub use writing::pruning::{Pruning, PruningOutcome, PruningReport};
 pub use writing::resumption::Resumption;
 pub use writing::sealed::SealedIncremental;
-
-// The names under which these types were first released.
-#[doc(hidden)]
-pub use self::{
-    FullSnapshotUpload as FullUpload, Incremental as Piece, IncrementalCutter as PieceCutter,
-    SealedIncremental as SealedPiece, TimelineCheck as LineCheck, TimelineId as LineId, TimelineKey as LineKey,
-    TimelineObjects as LineObjects, TimelineParent as LineParent, TimelinePart as LinePart,
-};

@@ -56,10 +56,9 @@ impl TimelineObjects {
 impl Catalog {
     /// As [`TimelineObjects::misdating`]. It also finds a part whose wrong times are no longer in the future, by
     /// comparing them with the timeline that has continued it.
-    #[doc(hidden)]
     pub fn misdating(&self, timeline: &TimelineObjects, now_ms: u64) -> Option<Misdating> {
         let corrected = || {
-            let next = self.line(self.ownership.continuation(timeline.id, timeline.newest()?.revision)?)?;
+            let next = self.timeline(self.ownership.continuation(timeline.id, timeline.newest()?.revision)?)?;
             let corrected_ms = next.fulls().next()?.name.end.time_ms;
             let misdating =
                 timeline.misdating_beyond(corrected_ms.min(next.id.begun_ms()), Misdating::STEP_MS_MIN / 2)?;
@@ -70,8 +69,7 @@ impl Catalog {
 
     /// True if a timeline is ahead of its writer's clock, and that clock is right. The second condition matters: a new
     /// timeline that is dated too early could have its parent pruned.
-    #[doc(hidden)]
-    pub fn needs_new_line(&self, bucket: &Bucket, timeline: &TimelineObjects, now_ms: u64) -> bool {
+    pub fn needs_new_timeline(&self, bucket: &Bucket, timeline: &TimelineObjects, now_ms: u64) -> bool {
         let does_bucket_agree = self.written_ms <= now_ms + Misdating::STEP_MS_MIN / 2;
         // A directory has the clock of the writer.
         let has_jump = bucket.is_directory() && timeline.before_jump(now_ms).is_some();
@@ -81,11 +79,9 @@ impl Catalog {
 
 impl Misdating {
     /// A smaller backward step of the clock begins no new timeline.
-    #[doc(hidden)]
     pub const STEP_MS_MIN: u64 = 60_000;
 
     /// True if a later timeline has this moment with its right time.
-    #[doc(hidden)]
     pub fn is_corrected_at(&self, moment: Moment) -> bool {
         self.corrected_ms.is_some_and(|time_ms| moment.includes(Point { revision: self.last, time_ms }))
     }

@@ -40,7 +40,7 @@ pub enum StoreOrigin {
     /// It has written this timeline, and has all changes that the timeline has.
     Writes {
         /// The timeline.
-        line: TimelineId,
+        timeline: TimelineId,
         /// The parent of the timeline.
         parent: Option<TimelineId>,
     },
@@ -78,13 +78,13 @@ impl Ownership {
         // A timeline that had objects before any claim named it was begun by a release that writes no claims.
         let is_claimed = |id: TimelineId| {
             claims.iter().any(|name| match name.claim {
-                Claim::Begin { line: timeline, .. } | Claim::Refuse(timeline) => timeline == id,
+                Claim::Begin { timeline, .. } | Claim::Refuse(timeline) => timeline == id,
                 Claim::Contest(timeline) | Claim::HandOver(Some(timeline)) => timeline == id && name.newest < Some(id),
                 Claim::Ask { .. } | Claim::HandOver(None) => false,
             })
         };
         let mut unclaimed =
-            catalog.lines().filter(|timeline| !timeline.objects.is_empty() && !is_claimed(timeline.id)).peekable();
+            catalog.timelines().filter(|timeline| !timeline.objects.is_empty() && !is_claimed(timeline.id)).peekable();
 
         let mut last_begin = None;
         for name in claims {
@@ -95,10 +95,10 @@ impl Ownership {
                 Claim::Ask { .. } => {}
                 Claim::Refuse(timeline) => _ = ownership.barred.insert(timeline),
                 // Two stores began at once, and neither knew of the other.
-                Claim::Begin { line: timeline, .. } if last_begin.replace(name.number) == Some(name.number) => {
+                Claim::Begin { timeline, .. } if last_begin.replace(name.number) == Some(name.number) => {
                     ownership.contest(timeline)
                 }
-                Claim::Begin { line: timeline, after } => {
+                Claim::Begin { timeline, after } => {
                     ownership
                         .succeed(timeline, |earlier| catalog.end_of(earlier).is_some_and(|end| end.revision > after));
                 }
@@ -122,7 +122,8 @@ impl Ownership {
         }
 
         self.succeed(timeline.id, |earlier| {
-            let taken = parent.filter(|parent| parent.line == earlier).map_or(Revision(0), |parent| parent.revision);
+            let taken =
+                parent.filter(|parent| parent.timeline == earlier).map_or(Revision(0), |parent| parent.revision);
             catalog.end_of(earlier).is_some_and(|end| end.revision > taken && end.time_ms > first.time_ms)
         });
     }
@@ -174,13 +175,14 @@ impl Ownership {
     /// The parent of a timeline, the parent of that one, and so on.
     pub(crate) fn ancestors(&self, timeline: TimelineId) -> impl Iterator<Item = TimelineId> + '_ {
         // A timeline sorts after its parent, so forged descriptions make no circle.
-        let parent_of = |id: &TimelineId| self.parents.get(id).map(|parent| parent.line).filter(|parent| parent < id);
+        let parent_of =
+            |id: &TimelineId| self.parents.get(id).map(|parent| parent.timeline).filter(|parent| parent < id);
         std::iter::successors(parent_of(&timeline), parent_of)
     }
 
     /// The timeline that became current with all changes of another one, which ends at `end`.
     pub(crate) fn continuation(&self, timeline: TimelineId, end: Revision) -> Option<TimelineId> {
-        let continues = |parent: &TimelineParent| parent.line == timeline && parent.revision >= end;
+        let continues = |parent: &TimelineParent| parent.timeline == timeline && parent.revision >= end;
         self.succession.iter().copied().find(|id| self.parents.get(id).is_some_and(continues))
     }
 
@@ -221,16 +223,16 @@ impl Catalog {
         let ownership = &self.ownership;
         let was_current = |timeline: &TimelineId| ownership.succession.contains(timeline);
         match origin {
-            StoreOrigin::Writes { line: timeline, .. } if ownership.admits(timeline) => Admission::Resume,
-            StoreOrigin::Writes { line: timeline, .. } if was_current(&timeline) && ownership.bars(timeline) => {
+            StoreOrigin::Writes { timeline, .. } if ownership.admits(timeline) => Admission::Resume,
+            StoreOrigin::Writes { timeline, .. } if was_current(&timeline) && ownership.bars(timeline) => {
                 Admission::Denied
             }
-            StoreOrigin::Writes { line: timeline, .. } if was_current(&timeline) => Admission::Return,
+            StoreOrigin::Writes { timeline, .. } if was_current(&timeline) => Admission::Return,
             _ if ownership.awaits_new_store => Admission::Succeed,
-            StoreOrigin::Writes { line: timeline, .. } if ownership.bars(timeline) => Admission::Denied,
+            StoreOrigin::Writes { timeline, .. } if ownership.bars(timeline) => Admission::Denied,
             _ if self.is_empty() => Admission::Succeed,
             StoreOrigin::Continues(timeline) if ownership.admits(timeline) => Admission::Succeed,
-            StoreOrigin::Restored(timeline) if was_current(&timeline) || self.line(timeline).is_some() => {
+            StoreOrigin::Restored(timeline) if was_current(&timeline) || self.timeline(timeline).is_some() => {
                 Admission::Succeed
             }
             StoreOrigin::Continues(timeline) | StoreOrigin::Diverged(timeline)
@@ -245,7 +247,7 @@ impl Catalog {
     /// The claim with which a timeline succeeds the current one.
     pub fn succession_by(&self, timeline: TimelineId) -> Claim {
         let ends = self.ownership.owners().filter_map(|owner| self.end_of(owner));
-        Claim::Begin { line: timeline, after: ends.map(|end| end.revision).max().unwrap_or_default() }
+        Claim::Begin { timeline, after: ends.map(|end| end.revision).max().unwrap_or_default() }
     }
 
     /// `None` if at most one timeline is current.

@@ -28,11 +28,17 @@ fn point(revision: i64, time_ms: u64) -> Point {
 
 fn full_snapshot(revision: i64, time_ms: u64) -> ObjectName {
     let kind = ObjectKind::Full { recipients: 7 };
-    ObjectName { line: timeline(1), end: point(revision, time_ms), kind, tag: RevisionTag(0xab), is_encrypted: true }
+    ObjectName {
+        timeline: timeline(1),
+        end: point(revision, time_ms),
+        kind,
+        tag: RevisionTag(0xab),
+        is_encrypted: true,
+    }
 }
 
 fn incremental(from: i64, to: i64, time_ms: u64) -> ObjectName {
-    ObjectName { kind: ObjectKind::Piece { from: Revision(from) }, ..full_snapshot(to, time_ms) }
+    ObjectName { kind: ObjectKind::Incremental { from: Revision(from) }, ..full_snapshot(to, time_ms) }
 }
 
 /// A prefix without claims or parents.
@@ -43,21 +49,24 @@ fn catalog(names: &[ObjectName]) -> Catalog {
 /// Each timeline of `children` has timeline 1 as its parent, at revision 2. Each claim names timeline 1 as the newest.
 fn claimed(names: &[ObjectName], children: &[u32], claims: &[Claim]) -> Catalog {
     let mut catalog = Catalog { written_ms: 1000, ..Catalog::default() };
-    names.iter().for_each(|name| catalog.timeline_mut(name.line).objects.push(StoredObject { name: *name, bytes: 1 }));
+    names
+        .iter()
+        .for_each(|name| catalog.timeline_mut(name.timeline).objects.push(StoredObject { name: *name, bytes: 1 }));
     let name = |(number, claim): (u32, &Claim)| ClaimName { number, claim: *claim, newest: Some(timeline(1)) };
     catalog.claims.names = (1..).zip(claims).map(name).collect();
-    let parents =
-        children.iter().map(|child| (timeline(*child), TimelineParent { line: timeline(1), revision: Revision(2) }));
+    let parents = children
+        .iter()
+        .map(|child| (timeline(*child), TimelineParent { timeline: timeline(1), revision: Revision(2) }));
     catalog.ownership = Ownership::of(&catalog, parents.collect());
     catalog
 }
 
 fn of_timeline(nth: u32, name: ObjectName) -> ObjectName {
-    ObjectName { line: timeline(nth), ..name }
+    ObjectName { timeline: timeline(nth), ..name }
 }
 
 fn key(nth: u32, parent: Option<u32>) -> TimelineKey {
-    let parent = parent.map(|parent| TimelineParent { line: timeline(parent), revision: Revision(1) });
+    let parent = parent.map(|parent| TimelineParent { timeline: timeline(parent), revision: Revision(1) });
     TimelineKey { id: timeline(nth), parent, secret: TimelineSecret([0; 32]) }
 }
 
@@ -145,10 +154,10 @@ fn a_span_ends_at_a_gap_and_overlaps_are_harmless() {
         incremental(12, 13, 6),
     ];
     let catalog = catalog(&names);
-    let stored = catalog.line(timeline(1)).expect("it is there");
+    let stored = catalog.timeline(timeline(1)).expect("it is there");
     let spans: Vec<_> = stored.spans().iter().map(|span| (span.first, span.last)).collect();
     assert_eq!(spans, [(point(1, 1), point(6, 4)), (point(9, 5), point(9, 5))]);
-    assert_eq!(stored.stray_pieces().map(|stray| stray.name).collect::<Vec<_>>(), [incremental(12, 13, 6)]);
+    assert_eq!(stored.stray_incrementals().map(|stray| stray.name).collect::<Vec<_>>(), [incremental(12, 13, 6)]);
 }
 
 #[test]
@@ -218,12 +227,12 @@ fn names_of_claims_are_pinned_and_only_exact_ones_are_read() {
     let mut rng = Rng::new(seed());
     for (claim, middle, detail) in [
         (
-            Claim::Ask { line: timeline(2), resumes: Some(timeline(1)) },
+            Claim::Ask { timeline: timeline(2), resumes: Some(timeline(1)) },
             "ask-00000000000200000000",
             "00000000000100000000",
         ),
         (Claim::Refuse(timeline(2)), "refuse-00000000000200000000", "none"),
-        (Claim::Begin { line: timeline(2), after: Revision(9) }, "begin-00000000000200000000", "9"),
+        (Claim::Begin { timeline: timeline(2), after: Revision(9) }, "begin-00000000000200000000", "9"),
         (Claim::Contest(timeline(2)), "contest-00000000000200000000", "none"),
         (Claim::HandOver(None), "handover-none", "none"),
     ] {
@@ -240,7 +249,7 @@ fn names_of_claims_are_pinned_and_only_exact_ones_are_read() {
 #[test]
 fn a_successor_is_current_whatever_its_clock_says_unless_its_parent_went_on() {
     let names = [full_snapshot(1, 100), incremental(2, 2, 200), of_timeline(2, full_snapshot(90, 50))];
-    let begin = |after| Claim::Begin { line: timeline(2), after: Revision(after) };
+    let begin = |after| Claim::Begin { timeline: timeline(2), after: Revision(after) };
     let newest = |claims: &[Claim]| chosen(Moment::Newest, &claimed(&names, &[2], claims));
     assert_eq!(newest(&[]), Some(timeline(2)), "an earlier release restored it");
     assert_eq!(newest(&[begin(2)]), Some(timeline(2)));
@@ -254,7 +263,8 @@ fn a_successor_is_current_whatever_its_clock_says_unless_its_parent_went_on() {
 #[test]
 fn only_an_owner_a_restored_or_a_forced_store_is_admitted() {
     use Admission::{Contest, Denied, Resume, Return, Succeed};
-    let writes = |nth, parent: Option<u32>| StoreOrigin::Writes { line: timeline(nth), parent: parent.map(timeline) };
+    let writes =
+        |nth, parent: Option<u32>| StoreOrigin::Writes { timeline: timeline(nth), parent: parent.map(timeline) };
     let origins = [
         StoreOrigin::Unknown,
         writes(1, None),
@@ -266,7 +276,7 @@ fn only_an_owner_a_restored_or_a_forced_store_is_admitted() {
         StoreOrigin::Diverged(timeline(2)),
     ];
     let after = |claim: Claim| {
-        let claims = [Claim::Begin { line: timeline(2), after: Revision(1) }, claim];
+        let claims = [Claim::Begin { timeline: timeline(2), after: Revision(1) }, claim];
         let catalog = claimed(&[full_snapshot(1, 10), of_timeline(2, full_snapshot(90, 30))], &[2], &claims);
         origins.map(|origin| catalog.admission(origin))
     };
@@ -289,7 +299,7 @@ fn each_loss_is_found_once_unless_it_is_known_or_can_be_written_again() {
     ];
     let without = |lost: &[usize]| {
         let names: Vec<_> = (0..).zip(all).filter(|(nth, _)| !lost.contains(nth)).map(|(_, name)| name).collect();
-        catalog(&names).line(timeline(1)).expect("it is there").clone()
+        catalog(&names).timeline(timeline(1)).expect("it is there").clone()
     };
     let losses = |lost: &[usize], settled, stored, kept_ms| {
         let mut watch = LossWatch::of(&without(&[5]));
@@ -335,7 +345,7 @@ fn a_snapshot_is_dropped_while_its_reader_waits_once_it_may_not_go_on() {
 
 #[test]
 fn an_upload_that_is_missing_or_cut_is_found_once_unless_a_later_full_snapshot_replaces_it() {
-    let listing = |names: &[ObjectName]| catalog(names).line(timeline(1)).expect("it is there").clone();
+    let listing = |names: &[ObjectName]| catalog(names).timeline(timeline(1)).expect("it is there").clone();
     let users = incremental(2, 1, 20);
     let found = |bytes, names: &[ObjectName]| {
         let mut watch = LossWatch::of(&listing(&[full_snapshot(1, 10)]));
@@ -351,7 +361,7 @@ fn an_upload_that_is_missing_or_cut_is_found_once_unless_a_later_full_snapshot_r
 #[test]
 fn a_time_after_a_jump_of_the_clock_is_obscure() {
     let all = catalog(&[full_snapshot(1, 10), incremental(2, 2, 20), incremental(3, 3, 9_000_000)]);
-    let stored = all.line(timeline(1)).expect("it is there");
+    let stored = all.timeline(timeline(1)).expect("it is there");
     assert_eq!(stored.misdating(8_900_000), None);
     let misdating = stored.misdating(30).expect("the last piece lies ahead");
     let moments = [Moment::Time(20), Moment::Time(21), Moment::Newest, Moment::Revision(Revision(3))];
@@ -387,6 +397,14 @@ fn a_time_that_the_current_timeline_has_pruned_is_not_taken_from_an_abandoned_on
 
     let timelines = [200, 499, 500, 899, 900].map(|time_ms| chosen(Moment::Time(time_ms), &catalog));
     assert_eq!(timelines, [Some(timeline(1)), Some(timeline(1)), None, None, Some(timeline(500))]);
-    let named = RestoreRequest { at: Moment::Time(600), line: Some(timeline(1)), ..RestoreRequest::default() };
+    let named = RestoreRequest { at: Moment::Time(600), timeline: Some(timeline(1)), ..RestoreRequest::default() };
     assert_eq!(named.choose_timeline(&catalog).expect("the user has chosen").id, timeline(1));
+}
+
+#[test]
+fn a_parent_is_stored_under_the_name_line() {
+    let parent = TimelineParent { timeline: timeline(1), revision: Revision(2) };
+    let stored = r#"{"line":"00000000000100000000","revision":2}"#;
+    assert_eq!(serde_json::to_string(&parent).expect("it is plain data"), stored);
+    assert_eq!(serde_json::from_str::<TimelineParent>(stored).expect("it was stored"), parent);
 }

@@ -22,9 +22,6 @@ pub enum TypedFileError {
     Io(io::Error),
     /// It is above 16 MiB.
     TooLarge,
-    /// Never returned, because UTF-16 is decoded.
-    #[doc(hidden)]
-    Utf16,
     /// It is in another encoding, or binary.
     NotUtf8,
     /// A password has a second line.
@@ -123,7 +120,7 @@ impl fmt::Display for TypedFileError {
         match self {
             TypedFileError::Io(error) => error.fmt(f),
             TypedFileError::TooLarge => write!(f, "above {BYTES_MAX} bytes"),
-            TypedFileError::Utf16 | TypedFileError::NotUtf8 => f.write_str("the file is not text in UTF-8"),
+            TypedFileError::NotUtf8 => f.write_str("the file is not text in UTF-8"),
             TypedFileError::SeveralLines => f.write_str("the file has several lines; keep only the password"),
             TypedFileError::InvisibleEdge => {
                 f.write_str("the password begins or ends with white space or an invisible character; remove it")

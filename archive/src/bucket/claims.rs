@@ -76,7 +76,7 @@ impl Bucket {
         let name = ClaimName {
             number,
             claim,
-            newest: catalog.lines().rfind(|timeline| !timeline.objects.is_empty()).map(|timeline| timeline.id),
+            newest: catalog.timelines().rfind(|timeline| !timeline.objects.is_empty()).map(|timeline| timeline.id),
         };
         self.put(&name.path(), Bytes::new())?;
 

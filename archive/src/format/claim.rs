@@ -31,7 +31,7 @@ pub enum Claim {
     /// A store is about to write, unless a running owner refuses.
     Ask {
         /// The timeline that the store begins, or falls back to after a refusal.
-        line: TimelineId,
+        timeline: TimelineId,
         /// The timeline that it wants to continue instead.
         resumes: Option<TimelineId>,
     },
@@ -40,7 +40,7 @@ pub enum Claim {
     /// This timeline succeeds the current one.
     Begin {
         /// The new timeline.
-        line: TimelineId,
+        timeline: TimelineId,
         /// The newest revision of the current timeline.
         after: Revision,
     },
@@ -75,9 +75,9 @@ pub(crate) fn signal_number(path: &str) -> Option<u32> {
 impl Claim {
     pub(crate) fn timeline(self) -> Option<TimelineId> {
         match self {
-            Claim::Ask { line: timeline, .. }
+            Claim::Ask { timeline, .. }
             | Claim::Refuse(timeline)
-            | Claim::Begin { line: timeline, .. }
+            | Claim::Begin { timeline, .. }
             | Claim::Contest(timeline) => Some(timeline),
             Claim::HandOver(timeline) => timeline,
         }
@@ -108,9 +108,9 @@ impl ClaimName {
         let [number, kind, timeline, newest, detail] = fields[..] else { return None };
         let timeline = timeline.parse().ok();
         let claim = match kind {
-            "ask" => Claim::Ask { line: timeline?, resumes: detail.parse().ok() },
+            "ask" => Claim::Ask { timeline: timeline?, resumes: detail.parse().ok() },
             "refuse" => Claim::Refuse(timeline?),
-            "begin" => Claim::Begin { line: timeline?, after: Revision(detail.parse().ok()?) },
+            "begin" => Claim::Begin { timeline: timeline?, after: Revision(detail.parse().ok()?) },
             "contest" => Claim::Contest(timeline?),
             "handover" => Claim::HandOver(timeline),
             _ => return None,

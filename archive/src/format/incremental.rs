@@ -75,7 +75,7 @@ impl Incremental {
 
     pub(crate) fn name(&self, timeline: TimelineId, is_encrypted: bool) -> ObjectName {
         let tag = self.tag_of(self.end.revision);
-        ObjectName { line: timeline, end: self.end, kind: ObjectKind::Piece { from: self.from }, tag, is_encrypted }
+        ObjectName { timeline, end: self.end, kind: ObjectKind::Incremental { from: self.from }, tag, is_encrypted }
     }
 
     /// The first revision that has no change although it should. Every revision of a store has one, except those that a

@@ -21,7 +21,7 @@ const ENCRYPTED: &str = ".age";
 pub enum ObjectKind {
     /// An incremental: the changes from the revision `from` on. If only users or leases changed, `from` lies above the
     /// object's last revision.
-    Piece {
+    Incremental {
         /// The first revision.
         from: Revision,
     },
@@ -36,7 +36,7 @@ pub enum ObjectKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ObjectName {
     /// Its timeline.
-    pub line: TimelineId,
+    pub timeline: TimelineId,
     /// Its last revision, and a time at which the store had reached that revision.
     pub end: Point,
     /// What it contains.
@@ -72,12 +72,14 @@ pub(crate) fn before_incrementals_to(timeline: TimelineId, revision: Revision) -
 impl ObjectName {
     /// The path below the prefix.
     pub fn path(&self) -> String {
-        let ObjectName { line: timeline, end: Point { revision, time_ms }, kind, tag, is_encrypted } = *self;
+        let ObjectName { timeline, end: Point { revision, time_ms }, kind, tag, is_encrypted } = *self;
         let to = revision.0;
         let tag = tag.0;
         let file = match kind {
             ObjectKind::Full { recipients } => format!("full/{to:019}-{time_ms:014}-{tag:016x}-{recipients:08x}.db.gz"),
-            ObjectKind::Piece { from } => format!("piece/{to:019}-{:019}-{time_ms:014}-{tag:016x}.chg.gz", from.0),
+            ObjectKind::Incremental { from } => {
+                format!("piece/{to:019}-{:019}-{time_ms:014}-{tag:016x}.chg.gz", from.0)
+            }
         };
         format!("{}/{timeline}/{file}{}", root(), if is_encrypted { ENCRYPTED } else { "" })
     }
@@ -91,11 +93,13 @@ impl ObjectName {
             ("full", [to, time, tag, keys]) => {
                 (to, time, tag, ObjectKind::Full { recipients: u32::from_str_radix(keys, 16).ok()? })
             }
-            ("piece", [to, from, time, tag]) => (to, time, tag, ObjectKind::Piece { from: Revision(number(from)?) }),
+            ("piece", [to, from, time, tag]) => {
+                (to, time, tag, ObjectKind::Incremental { from: Revision(number(from)?) })
+            }
             _ => return None,
         };
         let name = ObjectName {
-            line: timeline.parse().ok()?,
+            timeline: timeline.parse().ok()?,
             end: Point { revision: Revision(number(to)?), time_ms: number(time)?.cast_unsigned() },
             kind,
             tag: RevisionTag(u64::from_str_radix(tag, 16).ok()?),
@@ -107,7 +111,7 @@ impl ObjectName {
     /// The first revision whose changes the object contains.
     pub(crate) fn first_revision(&self) -> Revision {
         match self.kind {
-            ObjectKind::Piece { from } => from,
+            ObjectKind::Incremental { from } => from,
             ObjectKind::Full { .. } => Revision::FIRST,
         }
     }
@@ -133,8 +137,10 @@ impl fmt::Display for ObjectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let last = self.end.revision;
         match self.kind {
-            ObjectKind::Piece { from } if from <= last => write!(f, "{} (revisions {from} to {last})", self.path()),
-            ObjectKind::Piece { .. } => write!(f, "{} (users and leases at revision {last})", self.path()),
+            ObjectKind::Incremental { from } if from <= last => {
+                write!(f, "{} (revisions {from} to {last})", self.path())
+            }
+            ObjectKind::Incremental { .. } => write!(f, "{} (users and leases at revision {last})", self.path()),
             ObjectKind::Full { .. } => write!(f, "{} (all keys at revision {last})", self.path()),
         }
     }

@@ -29,7 +29,8 @@ const TIME_MS_MAX: u64 = (1 << (4 * TIME_DIGITS)) - 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimelineParent {
     /// The earlier timeline.
-    pub line: TimelineId,
+    #[serde(rename = "line")]
+    pub timeline: TimelineId,
     /// The restored revision, or else the store's revision when the later timeline began.
     pub revision: Revision,
 }

@@ -87,7 +87,7 @@ impl KeySums {
 /// Checks a timeline by reading every object. Each full snapshot must equal the previous one plus the incrementals
 /// between them. The newest state is then restored into a temporary directory, verified and compared. Errors: `Bucket`,
 /// `Storage`, `Refused`.
-pub fn check_line(
+pub fn check_timeline(
     reader: &Reader<'_>,
     catalog: &Catalog,
     timeline: &TimelineObjects,
@@ -100,7 +100,7 @@ pub fn check_line(
         walk.report.faults.push(format!("the line {} has pieces, but no full to restore them with", timeline.id));
     }
     let mut pruned = PrunedPart { reader, catalog, oldest_full_snapshot: None };
-    let mut incrementals = reader.incrementals(timeline.pieces());
+    let mut incrementals = reader.incrementals(timeline.incrementals());
     for object in &timeline.objects {
         let name = &object.name;
         let checked = if name.is_full() {
@@ -136,13 +136,14 @@ impl PrunedPart<'_> {
     fn includes(&mut self, name: &ObjectName) -> Result<bool, ArchiveError> {
         if self.oldest_full_snapshot.is_none_or(|oldest| oldest <= *name) {
             self.oldest_full_snapshot =
-                self.reader.bucket.fulls(name.line)?.first().map(|full_snapshot| full_snapshot.name);
+                self.reader.bucket.fulls(name.timeline)?.first().map(|full_snapshot| full_snapshot.name);
         }
         // A server prunes all of a timeline only if that timeline is no longer current.
-        let had_full_snapshot = self.catalog.line(name.line).is_some_and(|timeline| timeline.fulls().next().is_some());
+        let had_full_snapshot =
+            self.catalog.timeline(name.timeline).is_some_and(|timeline| timeline.fulls().next().is_some());
         Ok(self
             .oldest_full_snapshot
-            .map_or(had_full_snapshot && !self.catalog.ownership.is_current(name.line), |oldest| *name < oldest))
+            .map_or(had_full_snapshot && !self.catalog.ownership.is_current(name.timeline), |oldest| *name < oldest))
     }
 }
 
@@ -193,7 +194,7 @@ impl TimelineWalk {
         timeline: TimelineId,
         environment: &Environment,
     ) -> Result<(), ArchiveError> {
-        let choice = RestoreRequest { line: Some(timeline), ..RestoreRequest::default() };
+        let choice = RestoreRequest { timeline: Some(timeline), ..RestoreRequest::default() };
         let plan = RestorePlan::of(reader.bucket, catalog, &choice)?;
         let download = reader.download_planned(catalog, &plan, &|_| true, &mut |_| {})?;
         let temp_dir = reader.temporary_directory()?;

@@ -29,7 +29,7 @@ pub struct RestoreRequest {
     /// The moment.
     pub at: Moment,
     /// `None` means the timeline that was current at the moment.
-    pub line: Option<TimelineId>,
+    pub timeline: Option<TimelineId>,
     /// Accept an earlier state if a hole or a corrupt object lies before the moment.
     pub until_damage: bool,
     /// Also take the changes after `at`, up to this moment or the end of the span.
@@ -116,8 +116,11 @@ impl RestoreRequest {
         let mut notes = Vec::new();
         if at.is_after(span.last) {
             let is_revision = matches!(at, Moment::Revision(_));
-            let stray =
-                timeline.stray_pieces().next_back().filter(|_| is_revision).map(|incremental| incremental.name.end);
+            let stray = timeline
+                .stray_incrementals()
+                .next_back()
+                .filter(|_| is_revision)
+                .map(|incremental| incremental.name.end);
             if let Some(after) = next.map(|next| next.first).or(stray) {
                 let hole =
                     format!("{} lies in a hole of the backup, {}", at.describe(), Hole { before: span.last, after });
@@ -131,13 +134,15 @@ impl RestoreRequest {
         } else if let Some(next) = next.filter(|_| self.last().is_after(span.last)) {
             notes.push(format!("the backup has a hole {}", Hole { before: span.last, after: next.first }));
         }
-        if self.line.is_none() && at == Moment::Newest && catalog.lines().count() > 1 {
+        if self.timeline.is_none() && at == Moment::Newest && catalog.timelines().count() > 1 {
             notes.push(format!(
                 "the backup has several timelines, and {} is the current one; see `backup list`",
                 timeline.id
             ));
         }
-        if matches!(at, Moment::Revision(_)) && self.lines(catalog).filter(|timeline| at.is_in(timeline)).count() > 1 {
+        if matches!(at, Moment::Revision(_))
+            && self.timelines(catalog).filter(|timeline| at.is_in(timeline)).count() > 1
+        {
             notes.push(format!(
                 "several timelines have {}, and {} is the latest; see `backup list`",
                 at.describe(),
@@ -159,11 +164,11 @@ impl RestoreRequest {
 
     /// Errors: `Refused` if no timeline has the moment, or if only the user can know which timeline is meant.
     pub(crate) fn choose_timeline<'a>(&self, catalog: &'a Catalog) -> Result<&'a TimelineObjects, ArchiveError> {
-        let timeline = self.lines(catalog).rfind(|timeline| self.at.is_in(timeline));
+        let timeline = self.timelines(catalog).rfind(|timeline| self.at.is_in(timeline));
         // If only the earliest rival had a backup at the moment, the choice is clear.
         let is_contested =
             |timeline: &TimelineObjects| catalog.ownership.owners().skip(1).any(|rival| rival == timeline.id);
-        if let Some(conflict) = catalog.conflict().filter(|_| self.line.is_none())
+        if let Some(conflict) = catalog.conflict().filter(|_| self.timeline.is_none())
             && (self.at == Moment::Newest || timeline.is_some_and(is_contested))
         {
             return Err(ArchiveError::Refused(format!(
@@ -172,7 +177,7 @@ impl RestoreRequest {
         }
 
         let timeline = timeline.ok_or_else(|| self.out_of_range(catalog))?;
-        let mut successors = self.lines(catalog).skip_while(|earlier| earlier.id != timeline.id).skip(1);
+        let mut successors = self.timelines(catalog).skip_while(|earlier| earlier.id != timeline.id).skip(1);
         match successors.find(|later| self.lacks_full_snapshot_in(later, timeline)) {
             Some(later) => Err(ArchiveError::Refused(format!(
                 "the timeline {} has later changes, but no full snapshot before them; \
@@ -186,7 +191,7 @@ impl RestoreRequest {
     /// Refuses a time after the end of a timeline, if a later timeline had begun by then. The later one was production
     /// at that time, but it is pruned or has no full snapshot yet.
     fn check_not_abandoned(&self, catalog: &Catalog, timeline: &TimelineObjects) -> Result<(), ArchiveError> {
-        let (Moment::Time(time_ms), None) = (self.at, self.line) else { return Ok(()) };
+        let (Moment::Time(time_ms), None) = (self.at, self.timeline) else { return Ok(()) };
         let Some(end) = timeline.newest().filter(|end| self.at.is_after(*end)) else { return Ok(()) };
 
         let successors = catalog.ownership.succession().iter().skip_while(|id| **id != timeline.id).skip(1);
@@ -213,17 +218,20 @@ impl RestoreRequest {
     }
 
     /// The timelines that the restore may use, in the order in which they became current.
-    pub fn lines<'a>(&self, catalog: &'a Catalog) -> impl DoubleEndedIterator<Item = &'a TimelineObjects> + use<'a> {
-        let ids = self.line.map_or_else(|| catalog.ownership.succession().to_vec(), |chosen| vec![chosen]);
-        ids.into_iter().filter_map(|id| catalog.line(id))
+    pub fn timelines<'a>(
+        &self,
+        catalog: &'a Catalog,
+    ) -> impl DoubleEndedIterator<Item = &'a TimelineObjects> + use<'a> {
+        let ids = self.timeline.map_or_else(|| catalog.ownership.succession().to_vec(), |chosen| vec![chosen]);
+        ids.into_iter().filter_map(|id| catalog.timeline(id))
     }
 
     fn out_of_range(&self, catalog: &Catalog) -> ArchiveError {
         let reach = |timeline: &TimelineObjects| {
             Some(Span { first: timeline.fulls().next()?.name.end, last: timeline.newest()? })
         };
-        let spans: Vec<String> = self.lines(catalog).filter_map(reach).map(|span| span.to_string()).collect();
-        ArchiveError::Refused(match self.line {
+        let spans: Vec<String> = self.timelines(catalog).filter_map(reach).map(|span| span.to_string()).collect();
+        ArchiveError::Refused(match self.timeline {
             _ if !spans.is_empty() => {
                 format!("the backup lacks {}: it reaches {}", self.at.describe(), spans.join(", "))
             }

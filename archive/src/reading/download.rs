@@ -59,7 +59,7 @@ pub struct Reader<'a> {
 #[derive(Debug)]
 pub struct Download {
     /// The timeline.
-    pub line: TimelineId,
+    pub timeline: TimelineId,
     /// What the user should know: corruption that the restore has bypassed, or an earlier end than was asked for.
     pub notes: Vec<String>,
     /// True if the timeline continues after the last moment that was asked for.
@@ -173,7 +173,7 @@ impl Reader<'_> {
         let Joining { notes, snapshot, chain, spool, spooled_lens, .. } = joining;
         let spool = spool.finish().map_err(|error| self.scratch_failure(&error))?;
         let has_later = route.goal != Moment::Newest;
-        Ok(Download { line: route.timeline.id, notes, has_later, snapshot, chain, spool, spooled_lens })
+        Ok(Download { timeline: route.timeline.id, notes, has_later, snapshot, chain, spool, spooled_lens })
     }
 
     fn check_space(&self, bytes: u64) -> Result<(), ArchiveError> {
@@ -293,7 +293,7 @@ impl Reader<'_> {
         joining: &mut Joining<'_>,
         route: &Route<'_>,
     ) -> Result<Option<ArchiveError>, ArchiveError> {
-        let Some((_, newest)) = self.incrementals(route.timeline.stray_pieces().next_back()).next() else {
+        let Some((_, newest)) = self.incrementals(route.timeline.stray_incrementals().next_back()).next() else {
             return Ok(None);
         };
         let end = joining.chain.end;
@@ -308,14 +308,14 @@ impl Reader<'_> {
     }
 
     fn warn_of_later_users(&self, joining: &mut Joining<'_>, catalog: &Catalog, timeline: TimelineId) {
-        let Some(outline) = catalog.line(timeline) else { return };
+        let Some(outline) = catalog.timeline(timeline) else { return };
         // An outline lacks the incremental that leads to its newest full snapshot.
         let recent_part = TimelinePart { first: outline.fulls().nth_back(1).copied(), last: None };
         let ends_in_full_snapshot =
             outline.objects.last().is_some_and(|last| last.name.is_full() && last.name.end > joining.chain.end);
         let listed = ends_in_full_snapshot.then(|| self.bucket.objects_of(outline, recent_part).ok()).flatten();
 
-        let newest = listed.as_ref().unwrap_or(outline).pieces().next_back();
+        let newest = listed.as_ref().unwrap_or(outline).incrementals().next_back();
         let later = newest.filter(|incremental| incremental.name.end > joining.chain.end);
         let tables = self.incrementals(later).next().and_then(|(_, incremental)| incremental.ok()?.tables);
         if tables.is_some_and(|tables| tables.compare_access(&joining.chain.access).is_gt()) {
@@ -373,7 +373,7 @@ impl Route<'_> {
     fn incrementals_after(&self, point: Point) -> Vec<&StoredObject> {
         let mut incrementals: Vec<_> = self
             .timeline
-            .pieces()
+            .incrementals()
             .filter(|incremental| point < incremental.name.end && incremental.name.end <= self.span.last)
             .collect();
         if let Moment::Revision(goal) = self.goal {

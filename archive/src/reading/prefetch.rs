@@ -57,7 +57,7 @@ impl<'a> IncrementalDownloads<'a> {
     fn open(&self, name: &ObjectName, sealed: Vec<u8>) -> Result<Incremental, ArchiveError> {
         let bytes = read_all(name, envelope::open(name, Box::new(Cursor::new(sealed)), self.identities)?)?;
         let incremental = Incremental::decode(bytes.into()).map_err(|why| ArchiveError::corrupt(name, why))?;
-        let matches_name = incremental.name(name.line, name.is_encrypted) == *name;
+        let matches_name = incremental.name(name.timeline, name.is_encrypted) == *name;
         if matches_name {
             Ok(incremental)
         } else {

@@ -26,8 +26,13 @@ pub struct Round {
 }
 
 impl Round {
-    /// Captures the leases, users and roles of a keyspace that has just reached `end`. `ended_leases` has the TTLs that
-    /// the caller has taken from the keyspace since the previous round.
+    /// Captures the leases, users and roles of a keyspace that has just reached `end`.
+    pub fn at(end: Point, keyspace: &Keyspace) -> Round {
+        Round::with_ended_leases(end, keyspace, LeaseTtls::default())
+    }
+
+    /// Like [`Round::at`]. `ended_leases` has the TTLs that the caller has taken from the keyspace since the previous
+    /// round.
     pub fn with_ended_leases(end: Point, keyspace: &Keyspace, mut ended_leases: LeaseTtls) -> Round {
         let leases = keyspace.server().lease_ttls();
         ended_leases.append(&mut keyspace.server().take_ended_lease_ttls());

@@ -88,7 +88,7 @@ impl FullSnapshotUpload {
 
         let kind = ObjectKind::Full { recipients: recipients.map_or(0, Recipients::fingerprint) };
         let is_encrypted = recipients.is_some();
-        let name = ObjectName { line: self.timeline.id, end: self.end, kind, tag: self.tag, is_encrypted };
+        let name = ObjectName { timeline: self.timeline.id, end: self.end, kind, tag: self.tag, is_encrypted };
         let needed = usize::try_from(self.snapshot.remaining_bytes() / PARTS_MAX).unwrap_or(usize::MAX);
         let mut parts = PartWriter::new(bucket, name.path(), needed.max(FullSnapshotUpload::PART_BYTES));
         let mut snapshot = self.snapshot;

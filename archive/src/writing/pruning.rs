@@ -62,16 +62,8 @@ impl Pruning {
     /// An ancestor is pruned once the own timeline covers both `keep_ms` and the ancestor's retention, and no other
     /// store contests the prefix. No other timeline is touched.
     pub fn of_owner(catalog: &Catalog, timeline: &TimelineKey, now_ms: u64, keep_ms: u64) -> Pruning {
-        Pruning::of_descendant(catalog, timeline.id, timeline.parent.map(|parent| parent.line), now_ms, keep_ms)
-    }
-
-    pub(crate) fn of_descendant(
-        catalog: &Catalog,
-        timeline: TimelineId,
-        parent: Option<TimelineId>,
-        now_ms: u64,
-        keep_ms: u64,
-    ) -> Pruning {
+        let parent = timeline.parent.map(|parent| parent.timeline);
+        let timeline = timeline.id;
         let now_ms = now_ms.min(catalog.written_ms);
         let parent = parent.filter(|_| catalog.ownership.owners().eq([timeline]));
         let others = OtherTimelines::Ancestors { parent, now_ms, keep_ms };
@@ -81,17 +73,17 @@ impl Pruning {
     /// The rule of an operator. The newest full snapshot of `timeline` stays; the default is the timeline that a
     /// restore would choose. Errors: `Refused` if there is no such timeline.
     pub fn before(catalog: &Catalog, timeline: Option<TimelineId>, before_ms: u64) -> Result<Pruning, ArchiveError> {
-        let main_timeline = RestoreRequest { line: timeline, ..RestoreRequest::default() }.choose_timeline(catalog)?.id;
+        let main_timeline = RestoreRequest { timeline, ..RestoreRequest::default() }.choose_timeline(catalog)?.id;
         Ok(Pruning { before_ms, main_timeline, full_snapshots_min: 1, others: OtherTimelines::All })
     }
 
     fn other_timelines(&self, catalog: &Catalog) -> Vec<TimelineId> {
         let OtherTimelines::Ancestors { parent, now_ms, keep_ms } = self.others else {
-            return catalog.lines().map(|timeline| timeline.id).filter(|id| *id != self.main_timeline).collect();
+            return catalog.timelines().map(|timeline| timeline.id).filter(|id| *id != self.main_timeline).collect();
         };
         let is_superseded = |ancestor: &TimelineId| {
             let keep_ms = catalog.keeps_ms.get(ancestor).map_or(keep_ms, |own| keep_ms.max(*own));
-            let own = catalog.line(self.main_timeline);
+            let own = catalog.timeline(self.main_timeline);
             own.is_some_and(|own| own.part_since(now_ms.saturating_sub(keep_ms)).first.is_some())
         };
 
@@ -115,14 +107,14 @@ impl Pruning {
     /// Each timeline that loses objects, with the oldest full snapshot that it keeps; `None` if it keeps nothing.
     fn cuts<'a>(&self, catalog: &'a Catalog) -> Vec<(&'a TimelineObjects, Option<StoredObject>)> {
         let Some(main) =
-            catalog.line(self.main_timeline).filter(|main| main.fulls().count() >= self.full_snapshots_min)
+            catalog.timeline(self.main_timeline).filter(|main| main.fulls().count() >= self.full_snapshots_min)
         else {
             return Vec::new();
         };
         let is_old = |object: &&StoredObject| object.name.end.time_ms <= self.before_ms;
 
         let mut cuts = Vec::new();
-        for timeline in self.other_timelines(catalog).into_iter().filter_map(|id| catalog.line(id)) {
+        for timeline in self.other_timelines(catalog).into_iter().filter_map(|id| catalog.timeline(id)) {
             // A timeline without objects may be that of a store whose first full snapshot is under way.
             let is_starting = timeline.objects.is_empty() && timeline.id > main.id;
             if !is_starting && timeline.objects.iter().all(|object| is_old(&object)) {

@@ -42,7 +42,7 @@ impl BackupSource for BucketBackup {
         let (download, report, raise) = restored
             .map_err(|why| refused(&format!("{why}; `sternpost backup restore` makes the directory by hand")))?;
         download.notes.iter().chain(&raise.notes).for_each(|note| warn!("--restore-if-missing: {note}"));
-        info!(line = %download.line, as_of = %download.end(), keys = report.import.keys, "restored the backup");
+        info!(line = %download.timeline, as_of = %download.end(), keys = report.import.keys, "restored the backup");
         warn!("--restore-if-missing: {RESTART_CONTROLLERS}");
         Ok(())
     }

@@ -88,7 +88,7 @@ impl AdmissionAttempt<'_> {
                 }
                 (Admission::Resume, Some(timeline)) => {
                     let fallback = self.ask(&assessment, Some(timeline.id))?;
-                    let question = Claim::Ask { line: fallback.id, resumes: Some(timeline.id) };
+                    let question = Claim::Ask { timeline: fallback.id, resumes: Some(timeline.id) };
                     asked = Some(fallback);
 
                     // Another assessment needs a quorum, and the other members may have stopped meanwhile. So it is
@@ -137,17 +137,17 @@ impl AdmissionAttempt<'_> {
 
         let own = work.shared.read(|state| state.timeline.clone());
         let key = own.as_ref();
-        let outline = key.and_then(|key| catalog.line(key.id));
+        let outline = key.and_then(|key| catalog.timeline(key.id));
         let recent_part =
             TimelinePart { first: outline.and_then(|timeline| timeline.fulls().nth_back(1).copied()), last: None };
         let stored = outline.map(|timeline| work.objects_of(timeline, recent_part)).transpose()?;
 
         let current = work.settled_revision()?;
-        let child_of = |timeline| Some(TimelineParent { line: timeline, revision: current });
+        let child_of = |timeline| Some(TimelineParent { timeline, revision: current });
         let is_misdated = stored.as_ref().is_some_and(|stored| {
             catalog.ownership.owners().eq([stored.id])
                 && catalog.ownership.admits(stored.id)
-                && catalog.needs_new_line(&work.settings.bucket, stored, work.keyspace().server().wall_ms())
+                && catalog.needs_new_timeline(&work.settings.bucket, stored, work.keyspace().server().wall_ms())
         });
         let (origin, parent) = match (key, &work.timeline_record) {
             (Some(key), _) if self.has_diverged(key, stored.as_ref(), current)? => {
@@ -155,10 +155,10 @@ impl AdmissionAttempt<'_> {
             }
             (Some(key), _) if is_misdated => (StoreOrigin::Continues(key.id), child_of(key.id)),
             (Some(key), _) => (
-                StoreOrigin::Writes { line: key.id, parent: key.parent.map(|parent| parent.line) },
+                StoreOrigin::Writes { timeline: key.id, parent: key.parent.map(|parent| parent.timeline) },
                 if stored.is_some() { child_of(key.id) } else { key.parent },
             ),
-            (None, Some(TimelineRecord::Restored(parent))) => (StoreOrigin::Restored(parent.line), Some(*parent)),
+            (None, Some(TimelineRecord::Restored(parent))) => (StoreOrigin::Restored(parent.timeline), Some(*parent)),
             (None, Some(TimelineRecord::Left(timeline))) => (StoreOrigin::Continues(*timeline), child_of(*timeline)),
             (None, Some(TimelineRecord::Copied(timeline))) => (StoreOrigin::Unknown, child_of(timeline.id)),
             (None, _) => (StoreOrigin::Unknown, None),
@@ -180,7 +180,7 @@ impl AdmissionAttempt<'_> {
     fn candidate(&self, assessment: &Assessment) -> Result<TimelineKey, ArchiveError> {
         let work = self.work;
         let own = work.shared.read(|state| state.timeline.as_ref().map(|timeline| timeline.id));
-        let newest = assessment.catalog.newest_id().max(own).max(assessment.parent.map(|parent| parent.line));
+        let newest = assessment.catalog.newest_id().max(own).max(assessment.parent.map(|parent| parent.timeline));
         let timeline =
             TimelineKey::begin(work.keyspace().server().wall_ms(), newest, assessment.parent, &SystemEntropy);
 
@@ -192,7 +192,7 @@ impl AdmissionAttempt<'_> {
     /// Returns the timeline that the question names.
     fn ask(&self, assessment: &Assessment, resumes: Option<archive::TimelineId>) -> Result<TimelineKey, ArchiveError> {
         let timeline = self.candidate(assessment)?;
-        self.claim(&assessment.catalog, Claim::Ask { line: timeline.id, resumes })?;
+        self.claim(&assessment.catalog, Claim::Ask { timeline: timeline.id, resumes })?;
         thread::sleep(REFUSAL_WAIT);
         Ok(timeline)
     }
@@ -209,14 +209,14 @@ impl AdmissionAttempt<'_> {
             catalog.succession_by(timeline.id)
         };
         self.claim(catalog, claim)?;
-        info!(line = %timeline.id, other_lines = catalog.lines().count(), "the backup begins a new line (timeline)");
+        info!(line = %timeline.id, other_lines = catalog.timelines().count(), "the backup begins a new line (timeline)");
         self.adopt(timeline)
     }
 
     /// Returns the message for the operator. The store gets a timeline, so that a hand-over can name it.
     fn deny(&self, assessment: &Assessment) -> Result<String, ArchiveError> {
         let timeline = match assessment.origin {
-            StoreOrigin::Writes { line: timeline, .. } => timeline,
+            StoreOrigin::Writes { timeline, .. } => timeline,
             _ => self.candidate(assessment).and_then(|timeline| self.adopt(timeline.clone()).map(|()| timeline.id))?,
         };
 
@@ -260,6 +260,6 @@ impl AdmissionAttempt<'_> {
 /// True if two listings differ by this claim alone. Revisions cannot tell: a change of users or leases raises none.
 fn is_only_change(claim: Claim, earlier: &Catalog, later: &Catalog) -> bool {
     let [before, after] =
-        [earlier, later].map(|catalog| catalog.lines().map(|timeline| (timeline.id, &timeline.objects)));
+        [earlier, later].map(|catalog| catalog.timelines().map(|timeline| (timeline.id, &timeline.objects)));
     before.eq(after) && later.claims.since(&earlier.claims).eq([claim])
 }

@@ -82,7 +82,7 @@ impl OwnerWatch<'_> {
 
         for claim in log.since(&self.seen) {
             // The store of a rival timeline may restart.
-            if let Claim::Ask { line: timeline, resumes } = claim
+            if let Claim::Ask { timeline, resumes } = claim
                 && resumes.is_none_or(|resumed| resumed == self.timeline)
             {
                 self.refuse(&log, timeline, context)?;

@@ -117,7 +117,7 @@ impl Review {
     fn run(&self) -> Result<bool, ArchiveError> {
         let catalog = self.work.settings.bucket.outline()?.without_empty_objects();
         let since_ms = self.work.keyspace().server().wall_ms().saturating_sub(REVIEWED_MS);
-        let outline = catalog.line(self.timeline.id);
+        let outline = catalog.timeline(self.timeline.id);
         let stored =
             outline.map(|timeline| self.work.objects_of(timeline, timeline.part_since(since_ms))).transpose()?;
         let stored = stored.as_ref();

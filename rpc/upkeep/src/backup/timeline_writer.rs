@@ -69,7 +69,7 @@ impl TimelineWriter {
         }
         let last_full_snapshot = stored.and_then(|stored| {
             let object = *stored.fulls().next_back()?;
-            let later = stored.pieces().filter(|incremental| **incremental > object);
+            let later = stored.incrementals().filter(|incremental| **incremental > object);
             let age = Duration::from_millis(now_ms.saturating_sub(object.name.end.time_ms));
             Some(LastFullSnapshot {
                 object,
@@ -96,7 +96,7 @@ impl TimelineWriter {
         });
 
         let mut reviews = Reviews::new(work, &timeline, stored);
-        if catalog.line(timeline.id).map(|outline| outline.fulls().count())
+        if catalog.timeline(timeline.id).map(|outline| outline.fulls().count())
             > stored.map(|stored| stored.fulls().count())
         {
             // Only a review tells how far back the backup reaches.

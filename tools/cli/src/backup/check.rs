@@ -59,14 +59,14 @@ fn attempt(
     let catalog = source.bucket.complete(source.catalog()?, since_ms).map_err(explain)?;
     let conflict = catalog.conflict().filter(|_| chosen.is_none());
     let mut faults: Vec<String> = conflict.iter().map(ToString::to_string).collect();
-    let idle_owners = catalog.ownership.owners().filter(|owner| chosen.is_none() && catalog.line(*owner).is_none());
+    let idle_owners = catalog.ownership.owners().filter(|owner| chosen.is_none() && catalog.timeline(*owner).is_none());
     faults.extend(idle_owners.map(|owner| {
         format!("the prefix belongs to timeline {owner}, which has uploaded nothing; if no store has it, hand the prefix over again")
     }));
     let is_checked = |timeline: &&TimelineObjects| {
         catalog.ownership.is_current(timeline.id) && chosen.is_none_or(|id| id == timeline.id)
     };
-    faults.extend(catalog.lines().filter(is_checked).filter_map(|timeline| staleness(timeline, max_age)));
+    faults.extend(catalog.timelines().filter(is_checked).filter_map(|timeline| staleness(timeline, max_age)));
     print_rows(faults.iter().map(|fault| format!("FAULT {fault}")));
 
     let is_needed = |timeline: &&TimelineObjects| match chosen {
@@ -76,7 +76,7 @@ fn attempt(
         }
     };
     let mut restores = 0;
-    for timeline in catalog.lines().filter(is_needed) {
+    for timeline in catalog.timelines().filter(is_needed) {
         let TimelineCheck { report, is_outdated, .. } = check_timeline(source, &catalog, timeline)?;
         if is_outdated && report.faults.is_empty() && catalog.ownership.is_current(timeline.id) {
             return Ok(None);
@@ -113,7 +113,7 @@ fn check_timeline(
     let reader = Reader { bucket: &source.bucket, identities: &source.identities, scratch: &scratch };
     let mut progress = ProgressLines::expecting(timeline.objects.iter().map(|object| object.bytes).sum());
     let checked =
-        archive::check_line(&reader, catalog, timeline, &Environment::system(), &mut |event| progress.show(event));
+        archive::check_timeline(&reader, catalog, timeline, &Environment::system(), &mut |event| progress.show(event));
     drop(progress);
     let mut checked = checked.map_err(explain)?;
     let report = &mut checked.report;

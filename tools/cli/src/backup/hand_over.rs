@@ -30,7 +30,7 @@ pub(super) fn run(args: &HandOverArgs) -> Result<String, CommandError> {
     }
 
     source.bucket.claim(&catalog, Claim::HandOver(timeline)).map_err(explain)?;
-    if timeline.is_none_or(|timeline| catalog.line(timeline).is_none()) {
+    if timeline.is_none_or(|timeline| catalog.timeline(timeline).is_none()) {
         eprintln!(
             "sternpost: the new owner has no backup yet; until it has, a restore takes an earlier timeline. \
              Run `sternpost backup now` on that store: it fails if the prefix went to another"

@@ -10,7 +10,7 @@ use crate::error::CommandError;
 pub(super) fn run(source: &BackupSource) -> Result<String, CommandError> {
     let catalog = source.bucket.complete(source.catalog()?, 0).map_err(explain)?;
     let timelines = catalog
-        .lines()
+        .timelines()
         .filter(|timeline| !timeline.objects.is_empty())
         .map(|timeline| describe(source, &catalog, timeline));
     let mut parts = timelines.collect::<Result<Vec<_>, _>>()?;
@@ -22,7 +22,7 @@ fn describe(source: &BackupSource, catalog: &Catalog, timeline: &TimelineObjects
     let mut heading = format!("timeline {}", timeline.id);
     if let Some((cluster, parent)) = source.bucket.origin_of(timeline.id).map_err(explain)? {
         heading += &format!(", cluster {}", objects::escaped_line(cluster));
-        heading.extend(parent.map(|parent| format!(", after revision {} of {}", parent.revision, parent.line)));
+        heading.extend(parent.map(|parent| format!(", after revision {} of {}", parent.revision, parent.timeline)));
     }
     let mut rows = vec![heading];
     if catalog.ownership.is_current(timeline.id) {
@@ -33,8 +33,8 @@ fn describe(source: &BackupSource, catalog: &Catalog, timeline: &TimelineObjects
         rows.push(format!("  restorable     {span}"));
         rows.extend(holes.next().map(|hole| format!("  HOLE           {hole}")));
     }
-    if let Some(newest) = timeline.stray_pieces().next_back() {
-        let count = timeline.stray_pieces().count();
+    if let Some(newest) = timeline.stray_incrementals().next_back() {
+        let count = timeline.stray_incrementals().count();
         let end = newest.name.end;
         rows.push(format!(
             "  GAP            {count} incremental backups up to {end} follow no full snapshot: an object is missing"
@@ -46,8 +46,8 @@ fn describe(source: &BackupSource, catalog: &Catalog, timeline: &TimelineObjects
             .map(|full_snapshot| format!("  full snapshot  {}, {}", full_snapshot.name.end, size(full_snapshot.bytes))),
     );
     let bytes = |object: &StoredObject| object.bytes;
-    let incrementals = counted(timeline.pieces().count() as u64, "backup");
-    rows.push(format!("  incremental    {incrementals}, {}", size(timeline.pieces().map(bytes).sum())));
+    let incrementals = counted(timeline.incrementals().count() as u64, "backup");
+    rows.push(format!("  incremental    {incrementals}, {}", size(timeline.incrementals().map(bytes).sum())));
     let clear = timeline.objects.iter().filter(|object| !object.name.is_encrypted).count();
     let remark = if clear > 0 { format!("; {clear} objects are not encrypted") } else { String::new() };
     rows.push(format!("  total          {}{remark}", size(timeline.objects.iter().map(bytes).sum())));

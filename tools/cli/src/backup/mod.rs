@@ -122,7 +122,7 @@ fn moment_from(when: When, present_ms: u64) -> Result<Moment, CommandError> {
 
 /// Refuses a time that cannot be found, because the clock of a writer was ahead.
 fn check_dating(catalog: &Catalog, timeline: Option<TimelineId>, at: Moment) -> Result<(), CommandError> {
-    let timelines = RestoreRequest { line: timeline, ..RestoreRequest::default() }.lines(catalog);
+    let timelines = RestoreRequest { timeline, ..RestoreRequest::default() }.timelines(catalog);
     let mut misdatings = timelines.filter_map(|stored| catalog.misdating(stored, now_ms()));
     match misdatings.find(|misdating| misdating.obscures(at) && (timeline.is_some() || !misdating.is_corrected_at(at)))
     {

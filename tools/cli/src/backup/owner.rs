@@ -24,9 +24,9 @@ pub(super) fn foreign_cluster(
     let Some((owner, _)) = bucket.origin_of(timeline)?.filter(|(owner, _)| owner != cluster) else { return Ok(None) };
     let mut family = BTreeSet::from([timeline]);
     // A timeline sorts after its parent.
-    for later in catalog.lines().filter(|later| later.id > timeline) {
+    for later in catalog.timelines().filter(|later| later.id > timeline) {
         if let Some((writer, Some(parent))) = bucket.origin_of(later.id)?
-            && family.contains(&parent.line)
+            && family.contains(&parent.timeline)
         {
             if writer == cluster {
                 return Ok(None);

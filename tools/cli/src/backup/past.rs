@@ -153,13 +153,13 @@ fn open(
     let download = download.map_err(explain)?;
     download.notes.iter().for_each(|remark| eprintln!("sternpost: {remark}"));
     if let Some(cluster) = cluster {
-        check_owner(source, &catalog, download.line, cluster, need.is_undo && timeline.is_none())?;
+        check_owner(source, &catalog, download.timeline, cluster, need.is_undo && timeline.is_none())?;
     }
 
     // Only the server knows what came after the end of the current timeline.
     let is_whole = !download.has_later;
     let time_ms = match choice.later {
-        Some(Moment::Time(time_ms)) if !is_whole || !catalog.ownership.is_current(download.line) => time_ms,
+        Some(Moment::Time(time_ms)) if !is_whole || !catalog.ownership.is_current(download.timeline) => time_ms,
         _ => download.end().time_ms,
     };
     let end = pb::Moment { revision: download.end().revision.0, time_ms };
@@ -236,8 +236,8 @@ fn choice(
     let mut moments = given.collect::<Result<Vec<_>, _>>()?;
     moments.iter().try_for_each(|at| check_dating(catalog, timeline, *at))?;
 
-    let of_timeline = RestoreRequest { line: timeline, ..RestoreRequest::default() };
-    let full_snapshots = || of_timeline.lines(catalog).flat_map(|timeline| timeline.fulls());
+    let of_timeline = RestoreRequest { timeline, ..RestoreRequest::default() };
+    let full_snapshots = || of_timeline.timelines(catalog).flat_map(|timeline| timeline.fulls());
     let full_snapshots_before =
         |moment: &Moment| full_snapshots().filter(|full_snapshot| moment.includes(full_snapshot.name.end)).count();
     let earliest = moments.iter().copied().min_by_key(full_snapshots_before);
@@ -261,7 +261,7 @@ fn choice(
 
 /// The oldest full snapshot after the last hole of the last timeline.
 fn beginning(source: &BackupSource, catalog: &Catalog, of_timeline: &RestoreRequest) -> Result<Moment, ArchiveError> {
-    let mut timelines = of_timeline.lines(catalog).filter(|timeline| timeline.fulls().next().is_some());
+    let mut timelines = of_timeline.timelines(catalog).filter(|timeline| timeline.fulls().next().is_some());
     let Some(last) = timelines.next_back() else { return Ok(Moment::Newest) };
     let mut spans = source.bucket.objects_of(last, TimelinePart::default())?.spans();
 

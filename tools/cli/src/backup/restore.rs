@@ -63,7 +63,7 @@ pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
     if member.is_some() && matches!(at, When::AgoMs(1..)) {
         return Err("all members must restore the same state: give --at a revision, or a date and a time".into());
     }
-    let choice = RestoreRequest { at: moment(at)?, line: timeline, until_damage, later: None };
+    let choice = RestoreRequest { at: moment(at)?, timeline, until_damage, later: None };
     let dir = &new_directory::target_dir(&args.data_dir);
     let bump = Bump::of_flags(args.bump_revision, args.no_bump, member.is_some());
     let scratch = args.temp_dir.as_deref();
@@ -97,7 +97,7 @@ pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
             "sternpost: the newest state changes as soon as a store writes to the backup; \
              the other members get this state with: --at {} --line {}{bump_flag}",
             download.end().exact_time(),
-            download.line
+            download.timeline
         );
     }
     let ids = member.map(|member| member_flags::finish(&member, dir, &raise)).transpose()?.unwrap_or_default();
@@ -107,7 +107,7 @@ pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
          backup_revision={} backup_time_ms={} bump={}{ids} seconds={:.1}",
         import.keys,
         import.size_bytes,
-        download.line,
+        download.timeline,
         download.end().revision,
         download.end().time_ms,
         raise.amount,
@@ -149,11 +149,11 @@ impl DirectoryRestore<'_> {
         let download = reader.download_planned(catalog, &plan, &|_| true, progress)?;
 
         let state = |Point { revision, time_ms }| RecoveredState { revision, time_ms };
-        let highest = catalog.lines().filter_map(|timeline| timeline.newest()).max().unwrap_or_default();
+        let highest = catalog.timelines().filter_map(|timeline| timeline.newest()).max().unwrap_or_default();
         let raise = self.bump.plan(state(download.end()), state(highest))?;
         let report = download.restore(self.dir, raise.amount, &Environment::system(), progress)?;
         // Without this file, the store would be a stranger to its own backup.
-        let parent = TimelineParent { line: download.line, revision: download.end().revision };
+        let parent = TimelineParent { timeline: download.timeline, revision: download.end().revision };
         timeline_file::write(self.dir, &TimelineRecord::Restored(parent)).map_err(|error| {
             ArchiveError::Refused(format!(
                 "cannot write into {}: {error}; remove it, and restore again",
