@@ -8,26 +8,56 @@
 //!
 //! The default feature `json` adds JSON as the encoding of [`typed`] objects.
 
-#[doc(hidden)]
-pub use storage::*;
-
-// The items of the front page. rustdoc would list all of the glob above.
 #[doc(inline)]
 pub use storage::{
-    At, AutoCompactionStats, BoxError, Bytes, COMMAND_BYTES_MAX, Change, ChangeKind, Clock, Compare, CompareResult,
-    CompareTarget, Content, DeleteRange, DeleteRangeReply, DiskWait, Entropy, Environment, Error, ErrorKind, Event,
-    Filters, HistoryGap, HistoryPolicy, HistoryView, Key, KeyRange, KeyValue, Keyspace, KeyspaceBuilder,
-    LARGE_COMMAND_BYTES_MAX, LEASE_TTL_MAX_SECONDS, LeaseGrantReply, LeaseId, LeaseTimeToLive, NextBatch, Op, OpReply,
-    OpenError, Options, PastVersion, Pending, PendingTransaction, Put, PutLease, PutReply, PutValue, RangeEnd,
-    RangeReply, RangeRequest, RenewingLease, Revision, RevisionPair, Scan, ScanStream, SortOrder, SortTarget, StartAt,
-    Status, SystemClock, SystemEntropy, Transaction, TransactionReply, TransactionScan, Txn, TxnReply, Update,
-    UpdateError, UpdateReply, Watch, WatchBatch, WatchId, WatchIter, WatchMessage, WatchSpec, WatchStream, WritePermit,
-    fs, server, tools, typed,
+    BoxError, Bytes, COMMAND_BYTES_MAX, Clock, Compare, DeleteRange, Error, ErrorKind, Event, HistoryPolicy, KeyValue,
+    Keyspace, KeyspaceBuilder, LeaseId, ManualClock, OpenError, Options, Pending, Put, RangeRequest, RenewingLease,
+    Revision, Scan, Transaction, TransactionScan, Txn, UpdateError, UpdateReply, Watch, WatchSpec, WritePermit, fs,
+    typed,
 };
 
 #[cfg(feature = "server")]
 #[doc(inline)]
 pub use ::server::{embed, testing};
+
+/// The parts of a request, as in etcd's API, and their limits. The constructors of [`Put`] and [`Txn`] need none of them.
+pub mod request {
+    #[doc(inline)]
+    pub use storage::{
+        At, CompareResult, CompareTarget, Content, Filters, Key, KeyRange, LARGE_COMMAND_BYTES_MAX,
+        LEASE_TTL_MAX_SECONDS, Op, PutLease, PutValue, RangeEnd, SortOrder, SortTarget, StartAt, WatchId,
+    };
+}
+
+/// What the calls return: replies, futures and iterators. A program seldom needs their names.
+pub mod reply {
+    #[doc(inline)]
+    pub use storage::{
+        Change, ChangeKind, DeleteRangeReply, LeaseGrantReply, LeaseTimeToLive, NextBatch, OpReply, PendingTransaction,
+        PutReply, RangeReply, RevisionPair, ScanStream, TransactionReply, TxnReply, Update, WatchBatch, WatchIter,
+    };
+}
+
+/// Reads of compacted versions; see [`Keyspace::history`].
+pub mod kept_history {
+    #[doc(inline)]
+    pub use storage::{HistoryGap, HistoryView, PastVersion, ReadPermit, ToTheEnd};
+}
+
+/// The status of a keyspace, its snapshots, and the reports of its maintenance.
+pub mod maintenance {
+    #[doc(inline)]
+    pub use storage::{
+        Alarm, AlarmKind, AutoCompactionStats, Digest, DiskWait, Erasure, EtcdMembers, FileKind, MemberId, OpenReport,
+        Position, Remains, Shrunk, SnapshotStream, Status, WalRefusal,
+    };
+}
+
+/// What a test may replace in a keyspace; see [`KeyspaceBuilder::environment`].
+pub mod environment {
+    #[doc(inline)]
+    pub use storage::{Entropy, Environment, SystemClock, SystemEntropy, Tuning};
+}
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

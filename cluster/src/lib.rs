@@ -42,7 +42,6 @@
 //! The first page of `rpc-members` lists the faults of one member, each with its remedy.
 
 mod encoding;
-#[doc(hidden)]
 pub mod guards;
 mod handle;
 mod message;
@@ -51,7 +50,6 @@ mod raft_logger;
 mod reads;
 mod records;
 mod shared_log;
-#[doc(hidden)]
 pub mod start;
 mod stopped_log;
 mod store;
@@ -65,7 +63,6 @@ mod verify;
 pub use encoding::{PacketReader, packet};
 pub use handle::ClusterHandle;
 pub use message::PeerMessage;
-#[doc(hidden)]
 pub use node::WriteBlockage;
 pub use node::{ClusterView, Departure, NodeSettings, TICKS_PER_HEARTBEAT};
 pub use records::LogPoint;

@@ -15,18 +15,16 @@
 //! | [`Shrinking`] | when to call `Keyspace::defragment` or `flush` |
 //! | [`Scrubbing`] | when and how fast to call `scrub_step`, which looks for corruption |
 //!
-//! `storage` also uses two hidden modules: `history` decides which kept history to drop, and `space` how to free space
+//! `storage` also uses two modules: [`history`] decides which kept history to drop, and [`space`] how to free space
 //! for a waiting put.
 
 mod ages;
 mod early;
-#[doc(hidden)]
 pub mod history;
 mod progress;
 mod retention;
 mod scrub;
 mod shrink;
-#[doc(hidden)]
 pub mod space;
 
 pub use early::{Fullness, SparedRevisions};

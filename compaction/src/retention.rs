@@ -66,7 +66,6 @@ impl Retention {
     /// `dated` is that revision according to the times that the store has recorded, which survive a restart. The result
     /// is the higher of `dated` and what the samples show. The samples are needed because recorded times never
     /// decrease: after one write under a clock that was ahead, all later revisions look too young.
-    #[doc(hidden)]
     pub fn expired(&mut self, now: Duration, current: Revision, dated: Option<Revision>) -> Revision {
         match self.policy {
             Policy::KeepAll => Revision(0),
@@ -79,7 +78,6 @@ impl Retention {
     }
 
     /// How often the store's own compactor calls `expired` and compacts; `None` if never.
-    #[doc(hidden)]
     pub fn round(&self) -> Option<Duration> {
         self.interval().map(|interval| interval.clamp(ROUND_MIN, BY_NUMBER))
     }

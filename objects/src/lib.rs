@@ -38,8 +38,7 @@ pub use limits::{length_and_hash, memory_needed};
 pub use text::{escaped_json, escaped_json_text, escaped_line, escaped_text};
 pub use value::{ReadableValue, has_kubernetes_magic};
 
-/// For Sternpost's undo alone: no stable API.
-#[doc(hidden)]
+/// The calls with which the undo edits an object and encodes it again.
 pub mod internal {
     pub use crate::edit::with_managers_of;
     pub use crate::encode::{encoded_like, exact_tree};

@@ -1,45 +1,43 @@
-//! A durable MVCC keyspace on redb, with transactions, watches and leases.
+//! Sternpost's MVCC store on redb: an internal crate, whose exports may change in any release.
+//!
+//! It exports all that the server, its tools and the tests need. Programs use the crate `sternpost`, which selects the
+//! library's API from these names, and whose front page follows.
 #![doc = include_str!("front_page.md")]
 
 #[macro_use]
 mod testing;
 
 mod db;
-// For the crates of the server; it promises no stable API.
-#[doc(hidden)]
 pub mod dir;
 mod engine;
 pub mod fs;
 mod keyspace;
 mod locks;
 mod memtable;
-#[doc(hidden)]
-pub mod migration;
 mod model;
 mod mvcc;
 mod offline;
-pub mod server;
-#[doc(hidden)]
 pub mod shell;
 #[cfg(test)]
 mod tests;
-pub mod tools;
-#[doc(hidden)]
-pub mod upkeep;
-#[cfg_attr(doc, doc(hidden))]
 pub mod wal;
 
 pub use keyspace::typed;
-#[doc(hidden)]
 pub use model::access;
 
 /// The type of keys and values in replies.
 #[doc(no_inline)]
 pub use bytes::Bytes;
 
-pub use engine::watch::{Event, StartAt, WatchMessage, WatchSpec, WatchStream};
+pub use db::Lost;
+pub use db::copy::transfer::StatePieces;
+pub use engine::fingerprints::Fingerprint;
+pub use engine::slow_writes::SlowWrites;
+pub use engine::watch::{Event, LargeRevision, RevisionReader, StartAt, WatchMessage, WatchSpec, WatchStream};
 pub use engine::watchdog::DiskWait;
 pub use keyspace::Keyspace;
+pub use keyspace::committed::Committed;
+pub use keyspace::handles::{MaintenanceHandle, ReplicaHandle, ServerHandle, TestHooks};
 pub use keyspace::kept_history::history_view::{HistoryView, PastVersion};
 pub use keyspace::library::renewing_lease::RenewingLease;
 pub use keyspace::library::scan::{Scan, ScanStream};
@@ -50,33 +48,59 @@ pub use keyspace::library::update::{Update, UpdateError, UpdateReply};
 pub use keyspace::library::watch_iter::WatchIter;
 pub use keyspace::library::write_permit::WritePermit;
 pub use keyspace::lifecycle::builder::KeyspaceBuilder;
+pub use keyspace::lifecycle::formats::OlderFormat;
 pub use keyspace::lifecycle::open_error::OpenError;
 pub use keyspace::maintenance::auto_compaction::AutoCompactionStats;
-pub use keyspace::pending::Pending;
-#[doc(hidden)]
-pub use keyspace::pending::block_on;
+pub use keyspace::maintenance::erasure::{Erasure, FileKind, Remains};
+pub use keyspace::pending::{Pending, block_on};
+pub use keyspace::server::change_hold::ChangeHold;
 pub use keyspace::server::key_sizes::{KeySize, KeySizes};
+pub use keyspace::server::listing::{Entry, Listing};
+pub use keyspace::server::long_listing::ListingRest;
+pub use keyspace::server::member::MemberDirectory;
+pub use keyspace::server::member_checks::KeySample;
+pub use keyspace::server::on_behalf::OnBehalf;
 pub use model::change::{Change, ChangeKind};
 pub use model::env::{Clock, Entropy, SystemClock, SystemEntropy};
 pub use model::error::Error;
 pub use model::error_kind::ErrorKind;
-pub use model::history::{HistoryGap, HistoryPolicy};
-pub use model::options::{Environment, Options};
+pub use model::history::{HistoryGap, HistoryLoss, HistoryPolicy, LossCause};
+pub use model::manual_clock::ManualClock;
+pub use model::metrics::{Distribution, MemtableSize, Metrics, Sweep, Watches, Written};
+pub use model::options::{Environment, Options, Tuning};
+pub use model::permit::{ReadPermit, ToTheEnd};
 pub use model::reply::{
-    DeleteRangeReply, KeyValue, LeaseGrantReply, LeaseTimeToLive, OpReply, PutReply, RangeReply, Status, TxnReply,
+    Alarm, DataLimit, DeleteRangeReply, KeyValue, LeaseGrantReply, LeaseTimeToLive, OpReply, OpenReport, PutReply,
+    RangeReply, ScrubStep, Shrunk, Status, TxnReply,
 };
 pub use model::request::{
-    At, Compare, CompareResult, CompareTarget, Content, DeleteRange, Filters, Key, KeyRange, LEASE_TTL_MAX_SECONDS, Op,
-    Put, PutLease, PutValue, RangeEnd, RangeRequest, SortOrder, SortTarget, Txn,
+    AlarmKind, At, Compare, CompareResult, CompareTarget, Content, DeleteRange, Filters, Key, KeyRange,
+    LEASE_TTL_MAX_SECONDS, Op, Put, PutLease, PutValue, RangeEnd, RangeRequest, SortOrder, SortTarget, Txn,
 };
-pub use model::types::{LeaseId, Revision, RevisionPair, WatchId};
+pub use model::types::{Digest, LeaseId, MemberId, Position, Revision, RevisionPair, WalId, WatchId, WriterId};
 pub use mvcc::apply::command::{BUMP_UNIT, COMMAND_BYTES_MAX, LARGE_COMMAND_BYTES_MAX};
-#[doc(inline)]
-pub use wal::WalRefusal;
-
-// These have their own pages in the documentation.
-#[doc(hidden)]
-pub use {server::*, tools::*};
-
+pub use mvcc::apply::recovery::RecoveredState;
+pub use offline::downgrade::{downgrade, merge_kept_index};
+pub use offline::import::{Import, ImportReport, ImportedLease};
+pub use offline::salvage::{SalvageReport, salvage, salvage_and_raise};
+pub use offline::snapshot::{EtcdMembers, SnapshotFile, SnapshotInfo, SnapshotStream, StoppedEtcd, StoppedMember};
+pub use offline::verify::{VerifyReport, verify};
+pub use storage_types::SpaceUse;
 #[cfg(feature = "failpoints")]
 pub use testing::failpoints;
+pub use wal::WalRefusal;
+
+/// What an in-place migration needs to read etcd's files.
+pub mod migration {
+    pub use crate::engine::space::{DataSize, WalKind};
+    pub use crate::offline::snapshot::{RecordFault, estimate_import, push_wal_frame, visit_wal};
+}
+
+/// The settings and reports of the compactor and the defragmenter, and the figures of a full store.
+pub mod upkeep {
+    pub use crate::keyspace::kept_history::compaction_plan::{CompactionCause, CompactionPlan, CompactionRule};
+    pub use crate::keyspace::maintenance::auto_compaction::settings::{EarlyCompaction, UpkeepEvent, UpkeepSettings};
+    pub use crate::keyspace::server::space_use::RefusedPuts;
+    pub use crate::mvcc::apply::time::ClockCorrection;
+    pub use crate::mvcc::read::times::begins_undated;
+}

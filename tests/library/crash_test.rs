@@ -5,7 +5,7 @@ use std::io::{Read, Seek, SeekFrom, Write};
 
 use sternpost::fs::sim::{CrashStyle, CrashTest};
 use sternpost::fs::{FileSystem, IoFile, RealFs, SimFs};
-use sternpost::{Keyspace, Put};
+use sternpost::{BoxError, Keyspace, Put};
 
 use crate::builder_on;
 
@@ -101,4 +101,28 @@ fn a_keyspace_at_a_relative_path_survives_a_power_cut_under_any_spelling() {
     let after = disk.crash(CrashStyle::KeepNone, 0);
     assert_eq!(after.list(".".as_ref()).unwrap(), ["data"]);
     assert!(Keyspace::builder("data/../data").file_system(after).open().unwrap().get("a").unwrap().is_some());
+}
+
+#[test]
+fn a_workload_and_a_check_pass_on_a_box_error() {
+    fn save(disk: &SimFs) -> Result<(), BoxError> {
+        Ok(IoFile::create(disk, "value")?.write_all(b"blue")?)
+    }
+    fn check(disk: &SimFs, marks: &[u64]) -> Result<(), BoxError> {
+        if marks.is_empty() || disk.contents("value").is_some() { Ok(()) } else { Err("lost".into()) }
+    }
+
+    let dir = tempfile::tempdir().unwrap();
+    let outcome = CrashTest::new().save_in(dir.path()).run_with(
+        |disk| {
+            save(disk)?;
+            disk.mark(1);
+            Ok(())
+        },
+        check,
+    );
+    let failure = outcome.unwrap_err();
+    assert_eq!(failure.reason, "lost");
+    let file = failure.cut.clone().unwrap().file.unwrap();
+    assert_eq!(CrashTest::replay_with(&file, check), Err(failure));
 }

@@ -6,8 +6,9 @@ use std::path::Path;
 use etcd_client::Client;
 use kit::support::page::ask;
 use sternpost::embed::{Server, ServerBuilder, StartError};
-use sternpost::server::MemberDirectory;
-use sternpost::{Environment, Error, Keyspace, Put};
+use sternpost::environment::Environment;
+use sternpost::{Error, Keyspace, Put};
+use storage::MemberDirectory;
 
 fn on_a_free_port(dir: &Path) -> ServerBuilder {
     Server::builder(dir).listen("http://127.0.0.1:0")

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use sternpost::typed::{Encoding, Object, ObjectError, ObjectEvent};
-use sternpost::{BoxError, Error, LeaseId, Revision};
+use sternpost::{BoxError, Error, ErrorKind, LeaseId, Revision};
 
 use crate::{new_keyspace, put};
 
@@ -227,5 +227,41 @@ fn a_deletion_checks_the_current_object_and_returns_its_own_revision() -> Result
     let deletion = delete_if(1)?;
     assert_eq!((deletion.revision, deletion.last), (Revision(3), stored));
     assert!(matches!(delete_if(1).unwrap_err().downcast_ref(), Some(ObjectError::<u32>::NotFound { .. })));
+    Ok(())
+}
+
+#[test]
+fn only_an_error_of_the_store_has_a_kind() {
+    let jobs = new_keyspace().objects::<u8>("jobs/");
+    jobs.create("a", &1).wait().unwrap();
+
+    assert_eq!(jobs.create("a", &1).wait().unwrap_err().kind(), None);
+    assert_eq!(jobs.modify("b", |_| {}).wait().unwrap_err().kind(), None);
+    assert_eq!(jobs.get_at("a", 99).unwrap_err().kind(), Some(ErrorKind::Future));
+}
+
+#[test]
+fn an_equal_object_makes_no_revision_but_an_equal_put_does() -> Result<(), BoxError> {
+    let keyspace = new_keyspace();
+    let beats = keyspace.objects::<u8>("beats/");
+    let first = beats.put("a", &1).wait()?;
+
+    beats.put("a", &1).wait()?;
+    beats.update(&first).wait()?;
+    keyspace.transaction(|keys| Ok(beats.put_in(keys, "a", &1)?)).wait()?;
+    assert_eq!(keyspace.revision(), first.mod_revision);
+
+    assert_eq!(put(&keyspace, beats.key("a"), "1"), first.mod_revision + 1);
+    Ok(())
+}
+
+#[test]
+fn a_transaction_reads_the_value_or_the_whole_object() -> Result<(), BoxError> {
+    let keyspace = new_keyspace();
+    let jobs = keyspace.objects::<u8>("jobs/");
+    let job = jobs.put("a", &1).wait()?;
+
+    let read = keyspace.transaction(|keys| Ok((jobs.get_in(keys, "a")?, jobs.object_in(keys, "a")?)));
+    assert_eq!(read.wait()?.value, (Some(1), Some(job)));
     Ok(())
 }

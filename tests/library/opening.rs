@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::time::Duration;
 
+use sternpost::environment::Environment;
 use sternpost::fs::sim::{CrashStyle, Fault, FaultKind};
 use sternpost::fs::{FileSystem, OpenMode, SimFs};
-use sternpost::{
-    COMMAND_BYTES_MAX, Environment, Error, ErrorKind, HistoryPolicy, Keyspace, MemberDirectory, MemberId, OpenError,
-    Options, Put, RevisionPair,
-};
+use sternpost::reply::RevisionPair;
+use sternpost::{COMMAND_BYTES_MAX, Error, ErrorKind, HistoryPolicy, Keyspace, OpenError, Options, Put};
+use storage::{MemberDirectory, MemberId};
 
 use crate::{builder_on, put};
 

@@ -1,8 +1,8 @@
 //! `get`, the short constructors and the builder of transactions.
 
-use sternpost::{
-    Compare, CompareResult, DeleteRange, Error, KeyRange, Keyspace, LeaseId, OpReply, Put, RangeRequest, Txn, WatchSpec,
-};
+use sternpost::reply::OpReply;
+use sternpost::request::{CompareResult, KeyRange};
+use sternpost::{Compare, DeleteRange, Error, Keyspace, LeaseId, Put, RangeRequest, Txn, WatchSpec};
 
 use crate::{new_keyspace, put};
 
@@ -149,4 +149,20 @@ async fn wait_works_any_number_of_times_within_an_async_task() {
         let revision = put(&keyspace, "key", "value");
         assert_eq!(watch.next_batch().wait().unwrap().revision, revision);
     }
+}
+
+#[test]
+fn a_revision_and_a_plain_number_mix() -> Result<(), Error> {
+    let keyspace = crate::new_keyspace();
+    crate::put(&keyspace, "a", "1");
+    let now = crate::put(&keyspace, "a", "2");
+    let kv = keyspace.get("a")?.unwrap();
+    assert_eq!((kv.mod_revision == now, kv.create_revision == now), (true, false));
+    assert_eq!((now == kv.mod_revision, now == kv.create_revision), (true, false));
+    assert!(kv.create_revision < now);
+    assert!(now > kv.create_revision);
+
+    keyspace.compact(keyspace.revision()).wait()?;
+    assert!(matches!(keyspace.get_at("a", kv.create_revision), Err(Error::Compacted { .. })));
+    Ok(())
 }

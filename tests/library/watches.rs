@@ -5,7 +5,8 @@ use std::task::{Context, Waker};
 
 use sternpost::fs::SimFs;
 use sternpost::fs::sim::{Fault, FaultKind, Op};
-use sternpost::{DeleteRange, Error, Key, KeyRange, Options, Put, RangeEnd, Txn, WatchSpec};
+use sternpost::request::{Key, KeyRange, RangeEnd};
+use sternpost::{DeleteRange, Error, Options, Put, Txn, WatchSpec};
 
 use crate::{builder_on, new_keyspace, put};
 

@@ -15,7 +15,6 @@ use super::{Departure, RaftNode};
 
 impl Departure {
     /// The end of a member that has committed what its cluster lacks. The enum is closed, so the text marks this case.
-    #[doc(hidden)]
     pub fn diverged(reason: &str) -> Departure {
         Departure::Failed(format!(
             "{}{reason}, so a majority has lost writes that this member has; save them with `sternpost export etcd`, from \

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use storage::MemberDirectory;
 use storage::fs::SimFs;
-use storage::server::MemberDirectory;
 use storage::{Environment, Options, Position};
 
 use super::clock::ManualClock;

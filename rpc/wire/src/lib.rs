@@ -3,7 +3,6 @@
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 
 pub mod advice;
-#[doc(hidden)]
 pub mod bench;
 pub mod buffers;
 pub mod codec;

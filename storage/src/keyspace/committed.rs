@@ -37,7 +37,6 @@ impl<T> Committed<T> {
     }
 
     /// The revision of the write. If the write changed nothing, the store's revision at that moment.
-    #[doc(hidden)]
     pub fn revision(&self) -> Option<Revision> {
         match &self.reply {
             Reply::Put(PutReply { revision, .. })
@@ -74,7 +73,6 @@ impl Committed<TxnReply> {
     }
 
     /// The reply without its reads. It shows which branches were taken.
-    #[doc(hidden)]
     pub fn outline(&self) -> Option<&TxnReply> {
         if let Reply::Txn(reply) = &self.reply { Some(reply) } else { None }
     }

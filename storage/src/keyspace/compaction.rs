@@ -26,7 +26,8 @@ impl Keyspace {
     ///
     /// The compaction is queued only when the watches that are up to date have all their events up to `revision`, so it
     /// never deletes a version that they need. Dropping the returned future does not cancel it.
-    pub fn compact(&self, revision: i64) -> Pending<Revision> {
+    pub fn compact(&self, revision: impl Into<Revision>) -> Pending<Revision> {
+        let Revision(revision) = revision.into();
         let done = |reply| if let Reply::Done(revision, _) = reply { Some(revision) } else { None };
         let published = self.inner.shared.published().revision;
         let needed = Revision(revision).min(published);

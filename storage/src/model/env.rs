@@ -19,9 +19,13 @@ pub trait Clock: Send + Sync + Debug + 'static {
     fn is_real_time(&self) -> bool {
         false
     }
-    /// True if nothing ever moves this clock. The pauses that a write waits for then pass in real time.
+    /// True if this clock may stand still while a write waits. The pauses of that write then pass in real time.
     fn is_fixed(&self) -> bool {
         false
+    }
+    /// A clock that is moved by hand calls `wake` after each step, because the keyspace's threads sleep in real time.
+    fn on_advance(&self, wake: Box<dyn Fn() + Send + Sync>) {
+        drop(wake);
     }
 }
 

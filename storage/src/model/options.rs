@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::fs::FileSystem;
 use crate::model::env::{Clock, Entropy};
 
-/// The limits of a keyspace, all of them.
+/// The limits of a keyspace. Later releases may add fields, so end a literal with `..Options::standard()`.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Memory for changes that are not in the database file yet, in bytes. When half of it is used, changes are
@@ -19,8 +19,10 @@ pub struct Options {
     /// redb's page cache, in bytes.
     pub cache_bytes: usize,
     /// The size of a WAL segment, in bytes; up to four times that where frames are large. With the standard of 4 MiB,
-    /// segments follow the load up to 64 MiB, unless [`Options::with_segment_bytes`] has set that size.
+    /// segments follow the load up to 64 MiB, unless `fixed_segments` is set.
     pub segment_bytes: u64,
+    /// If true, segments do not follow the load, even at the standard size.
+    pub fixed_segments: bool,
     /// Commands that may wait; one more is refused with `TooManyRequests`.
     pub queue_commands: usize,
     /// Bytes of commands that may wait; beyond it they are refused with `TooManyRequests`.
@@ -37,17 +39,15 @@ pub struct Options {
     /// If true, an alarm for lack of space is raised by the keyspace, but cleared only by `set_alarm`.
     pub sticky_no_space: bool,
     /// Settings that only tests change.
-    #[doc(hidden)]
     pub tuning: Tuning,
 }
 
-/// The same in every server. Tests change it, so that everything happens often and in a known order.
-#[doc(hidden)]
+/// The pace of background work. Tests change it, so that everything happens often and in a known order.
 #[derive(Clone, Debug)]
 pub struct Tuning {
     /// Rows that one step of the sweep visits, at least and at most.
     pub sweep_rows: RangeInclusive<usize>,
-    /// The maintenance thread works when `give_turn` lets it.
+    /// If true, the maintenance thread works only when a test of Sternpost gives it a turn.
     pub by_turns: bool,
 }
 
@@ -67,6 +67,7 @@ impl Options {
             memtable_changes: 400_000,
             cache_bytes: 64 << 20,
             segment_bytes: SEGMENT_BYTES,
+            fixed_segments: false,
             queue_commands: 10_000,
             queue_bytes: 64 << 20,
             batch_bytes: BATCH_BYTES,
@@ -106,12 +107,11 @@ impl Options {
     /// standard.
     #[must_use]
     pub fn with_segment_bytes(self, bytes: u64) -> Options {
-        // The WAL rounds up to whole pages, so one byte less gives the same files.
-        Options { segment_bytes: if bytes == SEGMENT_BYTES { bytes - 1 } else { bytes }, ..self }
+        Options { segment_bytes: bytes, fixed_segments: true, ..self }
     }
 
     pub(crate) fn segments_follow_load(&self) -> bool {
-        self.segment_bytes == SEGMENT_BYTES
+        !self.fixed_segments && self.segment_bytes == SEGMENT_BYTES
     }
 
     /// The most `memtable_bytes` and `memtable_changes` that so much disk space can log and flush.
@@ -167,6 +167,14 @@ mod tests {
         for total in [13 << 30, 1 << 40, u64::MAX] {
             assert_eq!(of(total), (64 << 20, 400_000, 4 << 20, 1_024_000, 64 << 20));
         }
+    }
+
+    #[test]
+    fn a_chosen_segment_size_is_stored_exactly_and_does_not_follow_the_load() {
+        let fixed = Options::standard().with_segment_bytes(SEGMENT_BYTES);
+        assert_eq!(fixed.segment_bytes, SEGMENT_BYTES);
+        assert!(!fixed.segments_follow_load());
+        assert!(Options::standard().segments_follow_load());
     }
 
     #[test]

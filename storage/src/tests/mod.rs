@@ -121,6 +121,7 @@ fn small() -> Options {
         memtable_changes: 100,
         cache_bytes: 1 << 20,
         segment_bytes: 64 << 10,
+        fixed_segments: false,
         queue_commands: 1000,
         queue_bytes: 8 << 20,
         batch_bytes: 16 << 10,

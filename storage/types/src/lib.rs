@@ -1,10 +1,13 @@
 //! The numbers that `storage` and `compaction` share. Programs get them from `storage`.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 /// A main revision of the store: 1 when empty, one more per request that changes something.
+///
+/// It compares with the plain numbers of etcd's data model, such as a key's `mod_revision`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Revision(pub i64);
 
@@ -21,6 +24,30 @@ impl Revision {
 impl From<i64> for Revision {
     fn from(revision: i64) -> Revision {
         Revision(revision)
+    }
+}
+
+impl PartialEq<i64> for Revision {
+    fn eq(&self, other: &i64) -> bool {
+        self.0 == *other
+    }
+}
+
+impl PartialEq<Revision> for i64 {
+    fn eq(&self, other: &Revision) -> bool {
+        *self == other.0
+    }
+}
+
+impl PartialOrd<i64> for Revision {
+    fn partial_cmp(&self, other: &i64) -> Option<Ordering> {
+        self.0.partial_cmp(other)
+    }
+}
+
+impl PartialOrd<Revision> for i64 {
+    fn partial_cmp(&self, other: &Revision) -> Option<Ordering> {
+        self.partial_cmp(&other.0)
     }
 }
 

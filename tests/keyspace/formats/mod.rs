@@ -315,7 +315,7 @@ fn a_directory_with_a_table_of_kept_rows_opens_whole_also_after_a_downgrade() {
     for dir in [&stored, &merged] {
         copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/file7_kept_index"), dir);
     }
-    assert_eq!(storage::tools::merge_kept_index(&merged, &environment().fs).unwrap(), 2);
+    assert_eq!(storage::merge_kept_index(&merged, &environment().fs).unwrap(), 2);
 
     for dir in [&stored, &merged] {
         let report = storage::verify(dir, &environment().fs, 1 << 20).unwrap();

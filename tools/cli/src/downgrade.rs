@@ -42,9 +42,9 @@ pub(super) fn run(DowngradeArgs { dir, to }: &DowngradeArgs) -> Result<String, C
 
     let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
     let outcome = match to {
-        Release::Seven | Release::Six => storage::tools::merge_kept_index(dir, &fs)
+        Release::Seven | Release::Six => storage::merge_kept_index(dir, &fs)
             .map(|rows| format!("is ready for 0.7.0 and 0.6.0; moved {} of kept history", counted(rows, "row"))),
-        Release::Five => storage::tools::downgrade(dir, &fs)
+        Release::Five => storage::downgrade(dir, &fs)
             .map(|has_renamed| format!("has the file names of 0.5.0 {}", if has_renamed { "now" } else { "already" })),
     };
     match outcome {

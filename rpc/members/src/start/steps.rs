@@ -360,7 +360,7 @@ fn undo_move(fs: &dyn FileSystem, dir: &Path, before: &DirState, error: &StartEr
 /// The same for the names of the files.
 fn undo_renaming(fs: &Arc<dyn FileSystem>, dir: &Path) {
     if !has_former_names(fs.as_ref(), dir)
-        && let Err(error) = storage::tools::downgrade(dir, fs)
+        && let Err(error) = storage::downgrade(dir, fs)
     {
         warn!(%error, "the start has failed, and 0.5.0 will refuse the directory until `sternpost downgrade` succeeds");
     }

@@ -155,22 +155,12 @@ pub fn oldest_retained_in(status: &Status) -> Option<Moment> {
     Moment::decode(status.metadata().get_bin(OLDEST_RETAINED)?.to_bytes().ok()?).ok()
 }
 
-/// The lowest revision that an undated time may mean.
-const UNDATED: &str = "sternpost-undated";
-
 /// A time at which the store had one of these revisions, and its clock was wrong.
 pub fn undated(first: i64, last: i64) -> Status {
-    let mut status = Status::failed_precondition(format!(
+    Status::failed_precondition(format!(
         "the server's clock was wrong around that time, which lies between the revisions {first} and {last}; \
          give a revision in place of the time"
-    ));
-    status.metadata_mut().insert(UNDATED, first.into());
-    status
-}
-
-/// The first revision that such a status names.
-pub fn undated_in(status: &Status) -> Option<i64> {
-    status.metadata().get(UNDATED)?.to_str().ok()?.parse().ok()
+    ))
 }
 
 /// Why a write was refused, and the next step. It is no part of the message, which clients compare with etcd's.

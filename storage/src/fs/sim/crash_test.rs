@@ -16,8 +16,6 @@ use crate::fs::sim::{losses, saved_cut};
 /// The default number of disks for each random style. One disk shows a rename before its sync about one time in three.
 const SAMPLES: usize = 8;
 
-type Verdict = Result<(), Box<dyn Error>>;
-
 /// A test of a program against power cuts.
 ///
 /// The workload runs once, and the disk records each write, sync and change of a name as a step. The check then gets the
@@ -127,7 +125,16 @@ impl CrashTest {
     pub fn run(
         &self,
         workload: impl FnOnce(&SimFs) -> Result<(), Box<dyn Error>>,
-        mut check: impl FnMut(&SimFs, &[u64]) -> Result<(), Box<dyn Error>>,
+        check: impl FnMut(&SimFs, &[u64]) -> Result<(), Box<dyn Error>>,
+    ) -> Result<CrashReport, CrashFailure> {
+        self.run_with(workload, check)
+    }
+
+    /// Like [`run`](CrashTest::run), with another type of error: `run_with::<BoxError>(workload, check)`.
+    pub fn run_with<E: fmt::Display>(
+        &self,
+        workload: impl FnOnce(&SimFs) -> Result<(), E>,
+        mut check: impl FnMut(&SimFs, &[u64]) -> Result<(), E>,
     ) -> Result<CrashReport, CrashFailure> {
         let tape = self.record(workload).map_err(|reason| CrashFailure { reason, cut: None })?;
         let mut player = tape.play();
@@ -159,7 +166,15 @@ impl CrashTest {
     /// in which order its threads wrote.
     pub fn replay(
         file: impl AsRef<Path>,
-        mut check: impl FnMut(&SimFs, &[u64]) -> Result<(), Box<dyn Error>>,
+        check: impl FnMut(&SimFs, &[u64]) -> Result<(), Box<dyn Error>>,
+    ) -> Result<(), CrashFailure> {
+        CrashTest::replay_with(file, check)
+    }
+
+    /// Like [`replay`](CrashTest::replay), for the check of [`run_with`](CrashTest::run_with).
+    pub fn replay_with<E: fmt::Display>(
+        file: impl AsRef<Path>,
+        mut check: impl FnMut(&SimFs, &[u64]) -> Result<(), E>,
     ) -> Result<(), CrashFailure> {
         let file = file.as_ref();
         let unread = |why| CrashFailure { reason: format!("cannot replay {}: {why}", file.display()), cut: None };
@@ -177,7 +192,7 @@ impl CrashTest {
         [none, all].into_iter().chain(std::iter::repeat_n(random, self.samples).flatten())
     }
 
-    fn record(&self, workload: impl FnOnce(&SimFs) -> Verdict) -> Result<Tape, String> {
+    fn record<E: fmt::Display>(&self, workload: impl FnOnce(&SimFs) -> Result<(), E>) -> Result<Tape, String> {
         let disk = self.start.restart();
         disk.record();
         workload(&disk).map_err(|error| format!("the workload failed: {error}"))?;
@@ -212,7 +227,11 @@ impl CrashTest {
     }
 }
 
-fn run_check(check: &mut impl FnMut(&SimFs, &[u64]) -> Verdict, disk: &SimFs, marks: &[u64]) -> Result<(), String> {
+fn run_check<E: fmt::Display>(
+    check: &mut impl FnMut(&SimFs, &[u64]) -> Result<(), E>,
+    disk: &SimFs,
+    marks: &[u64],
+) -> Result<(), String> {
     match catch_unwind(AssertUnwindSafe(|| check(disk, marks))) {
         Ok(verdict) => verdict.map_err(|error| error.to_string()),
         Err(panic) => Err(message_of(&*panic)),

@@ -101,9 +101,9 @@ impl KeyspaceBuilder {
     /// from its seed. That holds until a background flush runs beside the writes, from 256 changes or 256 KiB on, or
     /// until a compaction, whose sweep runs in the background too.
     ///
-    /// No time passes: no lease expires, and no timeout or progress event fires. Add [`clock`](KeyspaceBuilder::clock)
-    /// afterwards for a test that needs them. Only the pauses that a write waits for, as on a full store, take real
-    /// time.
+    /// No time passes: no lease expires, and no timeout or progress event fires. For a test that needs them, pass a
+    /// [`ManualClock`](crate::ManualClock) to [`clock`](KeyspaceBuilder::clock) afterwards. Only the pauses that a write
+    /// waits for, as on a full store, take real time.
     pub fn simulated_disk(self, disk: &SimFs) -> KeyspaceBuilder {
         let options = Some(self.options.unwrap_or_else(|| Options::for_volume(0)));
         KeyspaceBuilder { environment: simulated::environment(disk, &self.dir), options, ..self }
@@ -142,8 +142,7 @@ impl KeyspaceBuilder {
     /// - Age includes the time for which the directory was closed. A retention of zero keeps only current values.
     /// - The revisions that an open watch has yet to read stay.
     /// - A full store is compacted early, as far as the waiting puts need. The last second always stays. Puts wait up
-    ///   to
-    ///   3 seconds for a watch or a list that needs the revisions in their way, which then ends with `Compacted`.
+    ///   to 3 seconds for a watch or a list that needs the revisions in their way, which then ends with `Compacted`.
     ///
     /// [`Keyspace::auto_compaction_stats`] reports the work.
     ///

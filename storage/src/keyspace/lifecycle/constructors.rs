@@ -33,7 +33,6 @@ impl Keyspace {
 
     /// True if `open` would create a keyspace in `dir`: the directory is missing, contains no store's data, or has an
     /// unfinished creation. Changes nothing. Errors: `Io`, `Corrupt`.
-    #[doc(hidden)]
     pub fn is_new(dir: &Path, environment: &Environment) -> Result<bool, Error> {
         Ok(Contents::read(environment.fs.as_ref(), dir)?.is_new())
     }
@@ -79,6 +78,14 @@ impl Keyspace {
             compaction_rule: Mutex::default(),
             plaintext: Mutex::default(),
         });
+
+        // The clock may outlive the keyspace, and must not keep its files open.
+        let woken = Arc::downgrade(&inner);
+        environment.clock.on_advance(Box::new(move || {
+            if let Some(inner) = woken.upgrade() {
+                Keyspace { inner, _owner: None }.hooks().poke();
+            }
+        }));
         Keyspace { _owner: Some(Arc::new(KeyspaceOwner(inner.clone()))), inner }
     }
 }

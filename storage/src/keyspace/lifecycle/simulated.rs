@@ -2,26 +2,20 @@
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use crate::fs::SimFs;
 use crate::fs::sim::Prng;
 use crate::locks::lock;
-use crate::model::env::{Clock, Entropy};
+use crate::model::env::Entropy;
+use crate::model::manual_clock::ManualClock;
 use crate::model::options::Environment;
-
-/// 1 January 2026, 00:00 UTC.
-const WALL_MS: u64 = 1_767_225_600_000;
-
-#[derive(Debug)]
-struct FixedClock;
 
 #[derive(Debug)]
 struct SeededEntropy(Mutex<Prng>);
 
 pub(crate) fn environment(disk: &SimFs, dir: &Path) -> Environment {
     let entropy = SeededEntropy(Mutex::new(Prng::new(seed(disk, dir))));
-    Environment { fs: Arc::new(disk.clone()), clock: Arc::new(FixedClock), entropy: Arc::new(entropy) }
+    Environment { fs: Arc::new(disk.clone()), clock: Arc::new(ManualClock::new()), entropy: Arc::new(entropy) }
 }
 
 /// A constant seed would give every start the ids of the start before: a new lease would get the id of a revoked one. So
@@ -36,20 +30,6 @@ fn seed(disk: &SimFs, dir: &Path) -> u64 {
         }
     }
     u64::from_le_bytes(*hash.finalize().as_bytes().first_chunk().expect("a hash has 32 bytes"))
-}
-
-impl Clock for FixedClock {
-    fn monotonic(&self) -> Duration {
-        Duration::ZERO
-    }
-
-    fn wall_ms(&self) -> u64 {
-        WALL_MS
-    }
-
-    fn is_fixed(&self) -> bool {
-        true
-    }
 }
 
 impl Entropy for SeededEntropy {

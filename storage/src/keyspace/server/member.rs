@@ -180,7 +180,6 @@ impl MemberDirectory {
 
     /// Has the next start raise the revision, after it has applied the log up to `last`. `state` is what the directory
     /// was recovered from, if the database file does not show it.
-    #[doc(hidden)]
     pub fn mark_for_raise(&self, state: Option<RecoveredState>, last: Position) -> Result<(), Error> {
         let db = Db::open(&self.environment.fs, &self.directory.db(), self.options.cache_bytes)?;
         let marked = raise::mark(&db, state, last);
@@ -217,7 +216,6 @@ impl MemberDirectory {
     }
 
     /// Deletes a database file that is known to be wrong, once the caller has kept a copy.
-    #[doc(hidden)]
     pub fn remove_database_file(&self) -> Result<(), Error> {
         let fs = &self.environment.fs;
         let file = self.directory.db();

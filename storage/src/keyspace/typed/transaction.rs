@@ -18,7 +18,7 @@ pub struct TransactionList<T> {
 
 /// Calls within a [transaction](crate::Keyspace::transaction). Each panics if the transaction is that of another keyspace.
 impl<T> Objects<T> {
-    /// Reads a value. Errors: `Undecodable`, `Store`.
+    /// Reads only the value; [`object_in`](Objects::object_in) adds its revisions. Errors: `Undecodable`, `Store`.
     pub fn get_in(&self, transaction: &mut Transaction, name: &str) -> Result<Option<T>, ObjectError<T>> {
         Ok(self.object_in(transaction, name)?.map(|object| object.value))
     }

@@ -50,7 +50,8 @@ impl<T: Send + 'static> Objects<T> {
         self.write_if(&object.name, &object.value, None, move |codec, current| codec.check(&name, seen, current))
     }
 
-    /// Creates or replaces an object, whatever is stored. Unlike with `Keyspace::put`, the object keeps its lease.
+    /// Creates or replaces an object, whatever is stored. Unlike with `Keyspace::put`, the object keeps its lease, and
+    /// an equal value makes no revision and wakes no watch.
     pub fn put(&self, name: &str, value: &T) -> Written<'static, T> {
         self.write_if(name, value, None, |_, _| Ok(()))
     }

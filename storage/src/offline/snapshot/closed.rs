@@ -121,7 +121,6 @@ impl StoppedMember {
     }
 
     /// Lets [`StoppedMember::records`] read a WAL whose record of its end is lost. Returns that loss, if there is one.
-    #[doc(hidden)]
     pub fn overlook_lost_end(&mut self) -> Option<Error> {
         let loss = self.0.directory.wal_end().err().filter(|error| matches!(error, Error::Corrupt { .. }));
         self.0.is_end_overlooked = loss.is_some();

@@ -53,7 +53,6 @@ impl SnapshotFile {
 
     /// Like `open`, but the SHA-256 is computed beside the restore, which completes its directory only if the hash is
     /// right. No other method waits for it, and `info` may lack it.
-    #[doc(hidden)]
     pub fn open_for_restore(fs: &dyn FileSystem, path: &Path, skip_hash_check: bool) -> Result<SnapshotFile, Error> {
         SnapshotFile::read(fs, path, skip_hash_check, HashDue::AtRestore)?.demand_hash(path, skip_hash_check)
     }

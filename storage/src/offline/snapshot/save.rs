@@ -130,13 +130,11 @@ impl SnapshotStream {
     }
 
     /// The revision of its store. It is lower if the snapshot anticipates the raise after a recovery.
-    #[doc(hidden)]
     pub fn stored_revision(&self) -> Revision {
         self.stored_revision
     }
 
     /// The revision of its users and roles.
-    #[doc(hidden)]
     pub fn access_revision(&self) -> u64 {
         self.state.access.revision()
     }
