@@ -166,8 +166,8 @@ impl HistoryService {
         let range = keys.range.clone();
         let chunks = stream::try_unfold((self.clone(), keys, walk), |(service, keys, mut walk)| async move {
             let read = service.read(|view, permit| {
-                let busy = view.gaps(&keys.range).filter(|gap| gap.is_busy);
-                let lacks_busy_below = busy.map(|gap| gap.begins.0).max().unwrap_or(0);
+                let evicted = view.gaps(&keys.range).filter(|gap| gap.is_evicted());
+                let lacks_busy_below = evicted.map(|gap| gap.begins.0).max().unwrap_or(0);
                 let chunk = walk.next(view, &keys, permit)?.map(|changes| pb::Changes { changes, lacks_busy_below });
                 Ok((chunk, keys, walk))
             });
@@ -220,9 +220,9 @@ fn resolve(
                 key: gap.range.start.bytes().max(range.start.bytes()).clone(),
                 is_single_key: gap.range.end == RangeEnd::SingleKey || range.end == RangeEnd::SingleKey,
                 begins: gap.begins.0,
-                is_busy: gap.is_busy,
-                keeps_deletions: gap.keeps_deletions,
-                begins_ms: if gap.is_busy { moment(view, gap.begins)?.time_ms } else { 0 },
+                is_busy: gap.is_evicted(),
+                keeps_deletions: gap.keeps_deletions(),
+                begins_ms: if gap.is_evicted() { moment(view, gap.begins)?.time_ms } else { 0 },
             })
         })
     });
