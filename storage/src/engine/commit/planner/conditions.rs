@@ -54,16 +54,12 @@ impl WrittenKeys {
 
         let mut effort = Effort::within(queued.effort_max);
         let chosen = store.choose(txn, &mut effort);
-        if self.affects(txn) {
-            return Some(Decision {
-                branches: chosen.map(|_| None),
-                effort: effort.spent,
-                replay_effort: effort.spent,
-            });
-        }
+        let has_too_many_branches = chosen.as_ref().is_ok_and(|branches| branches.len() > BRANCHES_MAX);
+        let is_evaluated_again = has_too_many_branches || self.affects(txn);
 
-        let branches = chosen.map(|branches| if branches.len() <= BRANCHES_MAX { Some(branches) } else { None });
-        Some(Decision { branches, effort: effort.spent, replay_effort: 0 })
+        let branches = chosen.map(|branches| if is_evaluated_again { None } else { Some(branches) });
+        let replay_effort = if is_evaluated_again { effort.spent } else { 0 };
+        Some(Decision { branches, effort: effort.spent, replay_effort })
     }
 
     fn add(&mut self, command: &Command) {
