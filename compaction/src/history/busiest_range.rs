@@ -4,9 +4,9 @@
 
 /// A key or a folder can get a gap of its own if it has this share of the versions in question.
 const BUSY_SHARE: u64 = 16;
-/// A flush compares each key with every gap. From this number of busy gaps on, only wide ranges get one, which replaces
-/// the gaps within them. At twice the number, all keys lose kept history alike.
-const BUSY_GAPS_MANY: usize = 32;
+/// A flush compares each key with every gap. From this number of evicted gaps on, only wide ranges get one, which
+/// replaces the gaps within them. At twice the number, all keys lose kept history alike.
+const EVICTED_GAPS_MANY: usize = 32;
 const WIDE_SHARE: u64 = 2;
 /// A step takes at most this share of a range's kept history. Then another range may be the busiest.
 const STEP_SHARE: u64 = 4;
@@ -44,9 +44,9 @@ impl BusyRange {
     }
 }
 
-/// Chooses the range for one step, in a kept history that has so many gaps for busy keys already.
-pub fn busiest(names: Vec<NamedBytes<'_>>, busy_gaps: usize) -> BusyRange {
-    match busy_gaps / BUSY_GAPS_MANY {
+/// Chooses the range for one step, in a kept history that has so many evicted gaps already.
+pub fn busiest(names: Vec<NamedBytes<'_>>, evicted_gaps: usize) -> BusyRange {
+    match evicted_gaps / EVICTED_GAPS_MANY {
         0 => busiest_above(names, BUSY_SHARE),
         1 => busiest_above(names, WIDE_SHARE),
         _ => NameGroup { prefix: &[], names: &names }.as_prefix(),

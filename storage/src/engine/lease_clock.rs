@@ -386,7 +386,7 @@ impl LeaseClockInner {
 
     /// Handles the start of a term: the lease goes on from the checkpoints, or else with its whole TTL and the grace.
     ///
-    /// A final lease keeps its keys for that time too, because a leader of release 0.5.0 may have renewed it.
+    /// A final lease keeps its keys for that time too, because the last leader may have renewed it.
     fn restarted(&mut self, id: LeaseId, renewed_at: Position, now: Duration, grace: Duration) {
         let Some(timer) = self.leases.get_mut(&id) else { return };
         if timer.is_final {

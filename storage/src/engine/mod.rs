@@ -22,7 +22,7 @@
 //! `fs/running_io.rs` lists the disk operations that have not returned. Four times a second, the *watchdog*
 //! (`watchdog.rs`) checks the oldest one, and wakes the writes that may have timed out.
 //!
-//! A long gap between two of those checks means that the process was paused. That time does not count against leases
+//! A long time between two of those checks means that the process was paused. That time does not count against leases
 //! (`pauses.rs`), and neither does a jump of the wall clock (`commit/frame_time.rs`). If the clock was set back,
 //! `mvcc/apply/time.rs` corrects the recorded times of revisions. `wall_clock.rs` keeps a jump ahead from ageing them.
 //!
@@ -42,6 +42,7 @@ mod meter_updates;
 pub(crate) mod pauses;
 pub(crate) mod pins;
 pub(crate) mod queue;
+mod reports;
 pub(crate) mod retention;
 mod running_lists;
 pub(crate) mod sequencer;

@@ -33,7 +33,7 @@ impl Pauses {
     /// Records that the process runs. Only one thread calls this.
     pub(crate) fn beat(&self, now: Duration) {
         let running = self.running(now);
-        // In this order: with the new beat and the old pauses, a reader would count another gap.
+        // In this order: with the new beat and the old pauses, a reader would count another pause.
         self.paused.store(nanos(now.saturating_sub(running)), Ordering::SeqCst);
         self.last_beat.store(nanos(running), Ordering::SeqCst);
     }

@@ -199,10 +199,10 @@ impl Retention {
         self.stored.swept
     }
 
-    /// How far the sweep has got with either of its cursors. The second cursor deletes only versions of keys without
+    /// How far the sweep has got with either of its cursors. The retire pass deletes only versions of keys without
     /// kept history, and moves the rows of the others.
     pub(crate) fn visited(&self) -> Revision {
-        self.kept().map_or(self.swept(), |kept| kept.gaps_swept.min(self.stored.moved_upto).max(self.swept()))
+        self.kept().map_or(self.swept(), |kept| kept.retire_cursor.min(self.stored.moved_upto).max(self.swept()))
     }
 
     /// Asks for a policy to be stored, unless the database file has it already.

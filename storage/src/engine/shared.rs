@@ -15,15 +15,15 @@ use tokio::sync::{Notify, watch};
 
 use crate::db::{Db, DbReader};
 use crate::engine::lease_clock::LeaseClock;
-use crate::engine::maintain::requests::Requests;
+use crate::engine::maintain::requests::MaintenanceRequests;
 use crate::engine::maintain::test_turns::TestTurns;
 use crate::engine::pauses::Pauses;
 use crate::engine::pins::RevisionPin;
 use crate::engine::queue::{Queue, QueueEnd};
+use crate::engine::reports::PendingReports;
 use crate::engine::retention::Retention;
 use crate::engine::running_lists::RunningLists;
 use crate::engine::sequencer::Sequencer;
-use crate::engine::slow_writes::PendingSlowWrites;
 use crate::engine::space::{DataVolume, DiskUse};
 use crate::engine::wall_clock::WallClock;
 use crate::engine::watchdog::WriteTimeouts;
@@ -34,12 +34,12 @@ use crate::model::env::Clock;
 use crate::model::error::Error;
 use crate::model::meters::Meters;
 use crate::model::options::Options;
-use crate::model::reply::{Alarm, ScrubStep, Shrunk};
+use crate::model::reply::Alarm;
 use crate::model::request::{At, RangeRequest};
 use crate::model::types::{Digest, MemberId, Position, Revision, RevisionPair};
 use crate::mvcc::apply::State;
 use crate::mvcc::apply::recovery::RecoveredState;
-use crate::mvcc::apply::time::{ClockCorrection, StoreTime};
+use crate::mvcc::apply::time::StoreTime;
 use crate::mvcc::apply::txn::{check_at, resolve_at};
 use crate::mvcc::read::Sources;
 use crate::mvcc::read::range::bounds;
@@ -61,8 +61,6 @@ pub(crate) struct Published {
     pub(crate) time: StoreTime,
     /// What the store was recovered from, while its revision is yet to be raised.
     pub(crate) pending_raise: Option<RecoveredState>,
-    /// The last correction of `time`. It stays here until a server has logged it.
-    pub(crate) clock_correction: Option<ClockCorrection>,
     /// The memtables, and the reader of the database file.
     pub(crate) sources: Sources,
     /// Cached key counts of ranges at the current revision.
@@ -119,22 +117,13 @@ pub(crate) struct Shared {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) wall_clock: WallClock,
     pub(crate) meters: Meters,
-    pub(crate) slow_writes: PendingSlowWrites,
-    /// Requests to defragment the database file. Each names the position that database file must have reached first.
-    pub(crate) defragmentations: Requests<Position, Shrunk>,
-    /// The last defragmentation that the store began by itself, and its duration. It stays here until it is reported.
-    pub(crate) unasked_defragmentation: Mutex<Option<(Shrunk, Duration)>>,
+    pub(crate) requests: MaintenanceRequests,
+    pub(crate) reports: PendingReports,
     /// The number of commands that were refused for lack of space.
     pub(crate) refusals: AtomicUsize,
-    /// The number of callers that wait for the sweep.
-    pub(crate) sweep_waiters: AtomicUsize,
     pub(crate) volume: DataVolume,
     /// Lets a test decide when the maintenance thread runs its next task.
     pub(crate) test_turns: TestTurns,
-    /// Requests for a step of a scrub, each with the bytes to read at most.
-    pub(crate) scrubs: Requests<usize, ScrubStep>,
-    /// Requests to the committer for a step of `Wal::erase`.
-    pub(crate) erasures: Requests<Position, bool>,
     db: Mutex<Arc<Db>>,
     failure: OnceLock<Error>,
     /// The corruption that has ended the writes, while reads go on.
@@ -176,15 +165,11 @@ impl Shared {
             wall_clock: WallClock::new(Arc::clone(&clock)),
             clock,
             meters,
-            slow_writes: PendingSlowWrites::default(),
-            defragmentations: Requests::default(),
-            unasked_defragmentation: Mutex::default(),
+            requests: MaintenanceRequests::default(),
+            reports: PendingReports::default(),
             refusals: AtomicUsize::new(0),
-            sweep_waiters: AtomicUsize::new(0),
             volume,
             test_turns: TestTurns::new(options.tuning.by_turns),
-            scrubs: Requests::default(),
-            erasures: Requests::default(),
             db: Mutex::new(Arc::new(db)),
             failure: OnceLock::new(),
             read_only: OnceLock::new(),
@@ -408,8 +393,8 @@ impl Shared {
     /// keeps its answer, which may be the error that ended the keyspace.
     pub(crate) fn refuse_maintenance_if_over(&self) {
         if let Some(error) = self.over() {
-            self.scrubs.answer_all(&Err(error.clone()));
-            self.defragmentations.answer_all(&Err(error));
+            self.requests.scrubs.answer_all(&Err(error.clone()));
+            self.requests.defragmentations.answer_all(&Err(error));
         }
     }
 
@@ -478,7 +463,6 @@ impl Published {
             term: 0,
             time: StoreTime::default(),
             pending_raise: None,
-            clock_correction: None,
             disk,
             retention: Retention::new(&sources.db, state.applied.compacted),
             lists: RunningLists::default(),

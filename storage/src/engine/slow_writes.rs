@@ -1,4 +1,4 @@
-//! Keeps the waits of slow writes until a server logs them: the store itself never logs.
+//! Keeps the waits of slow writes until a server logs them.
 
 use std::sync::Mutex;
 use std::time::Duration;

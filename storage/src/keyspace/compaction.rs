@@ -55,7 +55,7 @@ impl MaintenanceHandle<'_> {
         self.0.flush()?;
 
         let shared = &self.0.inner.shared;
-        shared.sweep_waiters.fetch_add(1, Ordering::Relaxed);
+        shared.requests.sweep_waiters.fetch_add(1, Ordering::Relaxed);
         let swept = shared.wait_for_db(|head| {
             let revision = revision.min(head.compacted);
             // With kept history, the sweep passes versions without deleting them. Then it is enough that it has visited
@@ -69,7 +69,7 @@ impl MaintenanceHandle<'_> {
             }
             if head.disk.is_commit_blocked() { Some(Err(Error::NoSpace)) } else { None }
         });
-        shared.sweep_waiters.fetch_sub(1, Ordering::Relaxed);
+        shared.requests.sweep_waiters.fetch_sub(1, Ordering::Relaxed);
         swept
     }
 }

@@ -14,10 +14,9 @@ use crate::keyspace::handles::ServerHandle;
 use crate::keyspace::pending::Pending;
 use crate::model::error::Error;
 use crate::model::reply::{LeaseGrantReply, LeaseTimeToLive};
-use crate::model::types::{LeaseId, Position, Revision};
+use crate::model::types::{LeaseId, Revision};
 use crate::mvcc::apply::Reply;
 use crate::mvcc::apply::command::Command;
-use crate::mvcc::apply::lease::CHECKPOINT;
 
 impl Keyspace {
     /// Grants a lease of at least one second. The keyspace chooses the id if `id` is `None` or 0, since 0 means "no
@@ -181,7 +180,7 @@ impl ServerHandle<'_> {
             && standing.leader == Some(shared.volume.member)
             && shared.lease_clock.wants_checkpoint()
         {
-            let checkpoint = Command::LeaseExpire(CHECKPOINT, Position(standing.term));
+            let checkpoint = Command::LeaseCheckpoint { term: standing.term };
             return self.0.send(checkpoint, |reply| done(reply).map(drop));
         }
         Pending::new(async { Ok(()) })

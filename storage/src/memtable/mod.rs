@@ -1,15 +1,23 @@
-//! The memtables: the changes that are in the WAL, but not yet in the database file.
+//! The memtables: the changes that are in the write-ahead log (WAL), but not yet in the database file.
 //!
-//! There are at most two. `apply` adds each change to the *active* memtable. When that is full, the committer freezes
-//! it and starts a new one. A flush then writes the *frozen* memtable to the database file in one commit. A crash loses
-//! both, and the next start rebuilds them by replaying the WAL.
+//! A commit of the database file writes whole pages of its B-trees. Collecting many changes in memory first lets them
+//! share those pages, while the WAL makes each change durable with one append.
+//!
+//! There are at most two. `apply` adds each change to the *active* memtable. When that is full, the committer (the
+//! one thread that applies writes) freezes it and starts a new one. A *flush* then writes the *frozen* memtable to the
+//! database file in one commit, together with the WAL position that it has reached. A crash loses both memtables, and
+//! the next start rebuilds them by replaying the WAL from that position.
 //!
 //! A memtable is multi-versioned (MVCC): no version is overwritten. A put adds a version with its version triple
 //! (create revision, mod revision, version), and a deletion adds a tombstone. Each is listed twice: by key for reads,
 //! and in revision order for watches. A reader ignores the versions above its revision, so it sees a fixed state while
 //! the committer adds more.
 //!
-//! A memtable also has the changes to leases, alarms, users and the other small tables.
+//! No version is removed from a memtable, not even by a compaction. It is freed as a whole, after its flush, when its
+//! last reader is done.
+//!
+//! A memtable also has the changes to the *small tables*: leases, alarms, users and so on. They are flushed in the same
+//! commit, so the database file always has the whole state after one frame of the WAL.
 //!
 //! | file | contains |
 //! |---|---|
@@ -57,28 +65,29 @@ pub(crate) struct MemtableData {
     /// The same versions, in revision order.
     pub(crate) changes: Vec<Arc<Change>>,
     /// Where the large values lie in the WAL, each with the index of its change in `changes`, in ascending order.
+    /// A flush may store such a location instead of copying the value.
     pub(crate) value_locations: Vec<(usize, ValueLocation)>,
-    /// The file length of each WAL segment that `value_locations` names.
+    /// The length of each file of the WAL that `value_locations` names.
     pub(crate) segment_lens: BTreeMap<Position, u64>,
     /// The leases that were granted or altered (`Some`), and those that were revoked or expired (`None`).
     pub(crate) leases: BTreeMap<LeaseId, Option<LeaseRow>>,
-    /// Every update of `leases`, in order, so that the memtable can be split at a cut.
+    /// Every update of `leases`, in order, so that the memtable can be split at one of its `cuts`.
     pub(crate) lease_rows: Vec<(LeaseId, Option<LeaseRow>)>,
     /// Keys attached to (`true`) and detached from (`false`) a lease.
     pub(crate) lease_keys: BTreeMap<(LeaseId, Bytes), bool>,
     /// Alarms raised (`true`) and cleared (`false`).
     pub(crate) alarms: BTreeMap<(MemberId, AlarmRow), bool>,
-    /// The last frame of each member that has written one.
+    /// The last frame of each member that has written one, by which a frame that arrives twice is skipped.
     pub(crate) writers: BTreeMap<MemberId, WriterRow>,
     /// All users and roles, if any of them changed.
     pub(crate) access: Option<Arc<Access>>,
     /// The marks: the revision at each of these wall-clock times, in milliseconds.
     pub(crate) marks: BTreeMap<u64, Revision>,
-    /// The key ranges whose kept history a `forget` has dropped.
+    /// The key ranges whose compacted versions must not be kept any longer; see `db/write/sweep.rs`.
     pub(crate) forgotten: Vec<HistoryGap>,
-    /// How far the WAL was applied when the memtable was frozen.
+    /// The WAL position and the revisions when the memtable was frozen. After its flush, a replay begins there.
     pub(crate) applied: Applied,
-    /// The memory that the memtable takes, in bytes.
+    /// The memory that the memtable takes, in bytes. This is what *weight* means below, for a change too.
     pub(crate) weight: usize,
     /// The estimated bytes of pages that the memtable will take in the database file.
     pub(crate) page_bytes: u64,
@@ -86,14 +95,15 @@ pub(crate) struct MemtableData {
     pub(crate) reserved_bytes: u64,
     /// The estimated bytes of the memtable's frames in the WAL, including frames that changed nothing.
     pub(crate) log_bytes: usize,
-    /// The points between two frames at which the memtable can be split, oldest first.
+    /// The points between two frames at which the memtable can be split, oldest first. A nearly full disk takes it in
+    /// several smaller flushes.
     pub(crate) cuts: Vec<Cut>,
     /// The value of `weight` at the last cut.
     pub(crate) weight_at_cut: usize,
 }
 
 impl MemtableData {
-    /// Adds a version. It must be newer than all versions in the memtable.
+    /// Adds a version. It must be newer than all versions in the memtable, because reads use binary search.
     pub(crate) fn push(&mut self, change: Change) {
         self.push_shared(Arc::new(change));
     }
@@ -163,11 +173,13 @@ impl Memtable {
         let data = self.read();
         let mut scanned = Scanned::default();
         let bounds = (Bound::Included(start), end.map_or(Bound::Unbounded, Bound::Excluded));
+        // `BTreeMap::range` panics on a reversed range, which a client may ask for.
         if end.is_some_and(|end| end <= start) {
             return scanned;
         }
 
         for (visited, (key, versions)) in data.keys.range::<[u8], _>(bounds).enumerate() {
+            // Keys without a version at `at` count too: the limit bounds how long the committer waits for the lock.
             if visited == limit {
                 scanned.horizon = Some(key.clone());
                 break;
@@ -179,7 +191,8 @@ impl Memtable {
         scanned
     }
 
-    /// The changes from `from` up to the revision `upto`, in order.
+    /// The changes from `from` up to the revision `upto`, in order, for a watch.
+    ///
     /// Stops after the revision in which their weight reaches `max_bytes`, and so returns at least one revision. Stops
     /// even within a revision once their weight reaches `cut_bytes`.
     pub(crate) fn changes(

@@ -17,7 +17,7 @@ pub(crate) struct LeaseRow {
     pub(crate) renewed_at: Position,
     /// A renewal was logged since the last start.
     pub(crate) renewed: bool,
-    /// Its expiry has begun, so it may have lost keys. No replicated state depends on this: release 0.5.0 lacks it.
+    /// Its expiry has begun, so it may have lost keys. No replicated state depends on this.
     pub(crate) is_expiring: bool,
 }
 

@@ -31,8 +31,8 @@ impl HistoryPolicy {
     }
 }
 
-/// Keys whose kept history begins above the oldest retained revision: they are skipped, were forgotten, or changed too
-/// much for the available space.
+/// Keys whose kept history begins above the oldest retained revision. They are *excluded* (skipped or forgotten), or
+/// their oldest versions were *evicted* to free space.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HistoryGap {
@@ -40,22 +40,52 @@ pub struct HistoryGap {
     pub range: KeyRange,
     /// The lowest revision at which they can be read.
     pub begins: Revision,
-    /// True if they lost their older versions because they took the most space.
-    pub is_busy: bool,
-    /// True if they lost only replaced versions. Each deletion above the oldest retained revision is still there, with
-    /// its last version.
-    pub keeps_deletions: bool,
+    pub(crate) kind: GapKind,
+}
+
+/// Why the keys of a gap lack their older versions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum GapKind {
+    /// The policy skips the keys, or a `Forget` has named them.
+    Excluded,
+    /// Kept history lacked space, and these keys took the most.
+    Evicted,
+    /// The same, but only replaced versions were evicted. A deleted key can still be restored.
+    EvictedExceptDeletions,
 }
 
 impl HistoryGap {
     /// The gap of skipped or forgotten keys.
-    pub(crate) fn new(range: KeyRange, begins: Revision) -> HistoryGap {
-        HistoryGap { range, begins, is_busy: false, keeps_deletions: false }
+    pub(crate) fn excluded(range: KeyRange, begins: Revision) -> HistoryGap {
+        HistoryGap { range, begins, kind: GapKind::Excluded }
+    }
+
+    /// The gap that an eviction of these versions leaves.
+    pub(crate) fn evicted(range: KeyRange, begins: Revision, versions: OldVersions) -> HistoryGap {
+        let kind = match versions {
+            OldVersions::Replaced => GapKind::EvictedExceptDeletions,
+            OldVersions::Deleted => GapKind::Evicted,
+        };
+        HistoryGap { range, begins, kind }
+    }
+
+    /// True if the keys lost their older versions because they took the most space.
+    pub fn is_evicted(&self) -> bool {
+        self.kind != GapKind::Excluded
+    }
+
+    /// True if the keys lost only replaced versions. Each deletion above the oldest retained revision is still there,
+    /// with its last version.
+    pub fn keeps_deletions(&self) -> bool {
+        self.kind == GapKind::EvictedExceptDeletions
     }
 
     /// The most valuable versions that the gap lacks.
     pub(crate) fn lacks(&self) -> OldVersions {
-        if self.keeps_deletions { OldVersions::Replaced } else { OldVersions::Deleted }
+        match self.kind {
+            GapKind::EvictedExceptDeletions => OldVersions::Replaced,
+            GapKind::Excluded | GapKind::Evicted => OldVersions::Deleted,
+        }
     }
 }
 
@@ -83,7 +113,7 @@ impl OldestRetained {
 
     /// The revision below which the key has no kept history at all.
     pub(crate) fn of(&self, key: &[u8]) -> Revision {
-        let gaps = self.gaps.iter().filter(|gap| !gap.keeps_deletions && gap.range.contains(key));
+        let gaps = self.gaps.iter().filter(|gap| !gap.keeps_deletions() && gap.range.contains(key));
         gaps.map(|gap| gap.begins).fold(self.without_gaps(key), Revision::max)
     }
 

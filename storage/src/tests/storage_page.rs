@@ -3,12 +3,16 @@
 //! The rows are read with redb alone and decoded here, so the page shows the bytes on the disk.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 
-use crate::fs::SimFs;
+use crate::db::{Db, KeptHistory};
 use crate::fs::sim::{CrashStyle, Prng};
+use crate::fs::{FileSystem, SimFs};
+use crate::model::history::OldVersions;
+use crate::model::request::{Key, KeyRange};
 use crate::{Error, HistoryPolicy, KeyValue, Keyspace, Put, Revision, RevisionPair, WatchSpec};
 
 #[test]
@@ -16,7 +20,7 @@ fn the_page_shows_what_a_keyspace_stores_and_answers() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/design/storage.md");
     let page = std::fs::read_to_string(page).unwrap();
 
-    let blocks = [life_of_a_key(), large_values(), crash_before_the_flush(), kept_history()].concat();
+    let blocks = [life_of_a_key(), large_values(), crash_before_the_flush(), kept_history(), three_passes()].concat();
     let fenced = blocks.iter().map(|lines| format!("```text\n{}\n```\n", lines.join("\n")));
     let missing: Vec<String> = fenced.filter(|block| !page.contains(block)).collect();
 
@@ -98,6 +102,48 @@ fn kept_history() -> Vec<Block> {
     vec![vec![stored_versions(&disk, 5), get_at(&keyspace, 3), past], partitions.concat()]
 }
 
+/// Runs each pass by hand on the database file of a closed keyspace.
+fn three_passes() -> Vec<Block> {
+    let disk = SimFs::new();
+    let keyspace = open(&disk);
+    let write = |key: &'static str| keyspace.put(Put::new(key, "x").unwrap()).wait().unwrap();
+    for key in ["a", "a", "e", "p", "p", "e"] {
+        write(key);
+    }
+    keyspace.delete("a").wait().unwrap();
+    write("p");
+    keyspace.flush().unwrap();
+    keyspace.close().unwrap();
+
+    let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
+    let db = Db::open(&fs, Path::new("/data/base.redb"), 1 << 20).unwrap();
+    let policy = HistoryPolicy { skip: vec![Key::new("e").unwrap()], ..HistoryPolicy::new(Duration::MAX) };
+    db.set_kept(Some(&KeptHistory::with_policy(None, policy, Revision(3)))).unwrap();
+
+    let line = |label: &str, index: &str, kept: &str| format!("{label:18}{index:30}{kept}").trim_end().to_owned();
+    let stored = |label: &str| line(label, &revisions_by_key(&disk, "index"), &revisions_by_key(&disk, "kept_index"));
+    let mut block = vec![line("", "index", "kept_index"), stored("before")];
+    for pass in ["expire to 3", "retire to 9"] {
+        db.sweep(Revision(9), 100).unwrap();
+        block.push(stored(pass));
+    }
+    db.evict(&KeyRange::single(Key::new("p").unwrap()), OldVersions::Replaced, Revision(6), 100).unwrap();
+    block.push(stored("evict p to 6"));
+    vec![block]
+}
+
+/// Each row of a partition of the index, as its key of one letter and the revisions of its versions.
+fn revisions_by_key(disk: &SimFs, partition: &str) -> String {
+    let mut rows = Vec::new();
+    for (key, payload) in table(disk, partition) {
+        let oldest = !RowBytes(&key[key.len() - 16..]).number();
+        let versions = index_versions(oldest, RowBytes(&payload));
+        let revisions: Vec<&str> = versions.iter().rev().map(|line| line.split_once('.').unwrap().0).collect();
+        rows.push(format!("{} {}", char::from(key[0]), revisions.join(" ")));
+    }
+    rows.join("   ")
+}
+
 fn open(disk: &SimFs) -> Keyspace {
     Keyspace::builder("/data").simulated_disk(disk).open().unwrap()
 }
@@ -163,7 +209,11 @@ fn table(disk: &SimFs, name: &str) -> Vec<(Vec<u8>, Vec<u8>)> {
 
     let database = redb::Database::open(&copy).unwrap();
     let reader = database.begin_read().unwrap();
-    let table = reader.open_table(TableDefinition::<&[u8], &[u8]>::new(name)).unwrap();
+    let table = match reader.open_table(TableDefinition::<&[u8], &[u8]>::new(name)) {
+        // The first move of a row creates `kept_index`.
+        Err(redb::TableError::TableDoesNotExist(_)) => return Vec::new(),
+        table => table.unwrap(),
+    };
     let rows = table.iter().unwrap().map(Result::unwrap);
     rows.map(|(key, row)| (key.value().to_vec(), row.value()[4..].to_vec())).collect()
 }
@@ -225,7 +275,7 @@ fn index_versions(oldest: i64, mut row: RowBytes<'_>) -> Block {
     let (create, version, _lease) = (row.varint(), row.varint(), row.varint());
     let value = match kind {
         INLINE => format!("\"{}\"", row.0.escape_ascii()),
-        _ => format!("{} bytes in history", row.varint()),
+        _ => format!("{} bytes in changes", row.varint()),
     };
     vec![format!("{oldest}.0  create={create} version={version}  {value}")]
 }
@@ -281,7 +331,7 @@ fn change_rows(disk: &SimFs) -> Block {
         };
         lines.push(format!("{at}    →  {name}  {content}"));
     }
-    labelled("history", lines)
+    labelled("changes", lines)
 }
 
 // The first byte of a payload, as `db/schema/layout` documents it. A 3 differs between `index` and `changes`.

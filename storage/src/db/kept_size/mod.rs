@@ -55,18 +55,18 @@ impl KeptHistorySize {
     }
 
     /// The range with the most bytes of the demanded versions, and the bytes that it loses in the next step.
-    pub(crate) fn busiest(&self, Demand { versions, bytes, .. }: Demand, busy_gaps: usize) -> (KeyRange, u64) {
+    pub(crate) fn busiest(&self, Demand { versions, bytes, .. }: Demand, evicted_gaps: usize) -> (KeyRange, u64) {
         let counts = self.stretches.iter().flat_map(|stretch| &stretch.counts);
         let names = counts.map(|count| NamedBytes {
             name: &count.name,
             is_whole_key: count.is_whole_key,
             bytes: count.bytes.of(versions),
         });
-        let busy = busiest(names.filter(|named| named.bytes > 0).collect(), busy_gaps);
+        let chosen = busiest(names.filter(|named| named.bytes > 0).collect(), evicted_gaps);
 
-        let loss = busy.loss(bytes, self.bytes().of(versions));
-        let range_of = if busy.is_whole_key { KeyRange::single } else { KeyRange::prefix };
-        (Key::new(busy.name).map_or_else(|_| KeyRange::all(), range_of), loss)
+        let loss = chosen.loss(bytes, self.bytes().of(versions));
+        let range_of = if chosen.is_whole_key { KeyRange::single } else { KeyRange::prefix };
+        (Key::new(chosen.name).map_or_else(|_| KeyRange::all(), range_of), loss)
     }
 
     /// Follows a commit from `before` to `after`, within that commit. `counted` describes the state after it.
@@ -98,7 +98,7 @@ impl KeptHistorySize {
         self.stretches.retain(|stretch| stretch.behind >= kept.oldest_retained);
         for gap in kept.gaps().iter().filter(|gap| !old.gaps().contains(gap)) {
             let from =
-                if gap.is_busy { old.begins_of(&gap.range, gap.lacks()) } else { old.forgotten_below(&gap.range) };
+                if gap.is_evicted() { old.begins_of(&gap.range, gap.lacks()) } else { old.forgotten_below(&gap.range) };
             self.stretches.retain(|stretch| stretch.upto <= from || stretch.behind >= gap.begins);
         }
     }

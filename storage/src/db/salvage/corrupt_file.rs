@@ -28,7 +28,7 @@ const CHUNK_BYTES: usize = 4 << 20;
 /// The most rows that a backward read buffers to deliver them in ascending order.
 const BACK_ROWS: usize = 500_000;
 /// A walk gives up on a table after this many corrupt spots.
-const GAPS_MAX: usize = 1000;
+const HOLES_MAX: usize = 1000;
 
 /// A key and a row.
 type CorruptRow = (Vec<u8>, Vec<u8>);
@@ -41,15 +41,15 @@ pub(crate) enum Met {
     /// A row that fails its checksum or points to a corrupt value; the corruption may be in its key.
     Altered(Vec<u8>, Vec<u8>, Error),
     /// Rows between these two keys, if there are any, cannot be read; no key means the end of the table.
-    Gap(Option<Vec<u8>>, Option<Vec<u8>>, Error),
+    Hole(Option<Vec<u8>>, Option<Vec<u8>>, Error),
 }
 
 impl Met {
-    /// The key by which the item sorts. A gap follows the row before it.
+    /// The key by which the item sorts. A hole follows the row before it.
     fn key(&self) -> Option<&[u8]> {
         match self {
             Met::Row(key, _) | Met::Altered(key, ..) => Some(key),
-            Met::Gap(after, ..) => after.as_deref(),
+            Met::Hole(after, ..) => after.as_deref(),
         }
     }
 }
@@ -71,7 +71,7 @@ impl StoredTable {
     }
 }
 
-/// The rows and gaps of one table of redb. It verifies no row.
+/// The rows and holes of one table of redb. It verifies no row.
 struct Walk<'a> {
     db: &'a CorruptDb,
     table: StoredTable,
@@ -79,13 +79,13 @@ struct Walk<'a> {
     from: Option<Bound<Vec<u8>>>,
     /// The key of the last row that was read.
     last: Option<Vec<u8>>,
-    gaps: usize,
+    holes: usize,
     ready: VecDeque<Met>,
 }
 
 impl<'a> Walk<'a> {
     fn new(db: &'a CorruptDb, table: StoredTable) -> Walk<'a> {
-        Walk { db, table, from: Some(Bound::Unbounded), last: None, gaps: 0, ready: VecDeque::new() }
+        Walk { db, table, from: Some(Bound::Unbounded), last: None, holes: 0, ready: VecDeque::new() }
     }
 
     fn read_batch(&mut self, from: Bound<Vec<u8>>) {
@@ -95,18 +95,18 @@ impl<'a> Walk<'a> {
         match end {
             ReadEnd::More => self.from = Some(self.last.clone().map_or(Bound::Unbounded, Bound::Excluded)),
             ReadEnd::Over => {}
-            ReadEnd::Broken(error) => self.pass_gap(error),
+            ReadEnd::Broken(error) => self.pass_hole(error),
         }
     }
 
     /// Finds the first readable row behind corruption, and goes on there.
-    fn pass_gap(&mut self, error: Error) {
-        let on = if self.gaps < GAPS_MAX { self.db.readable_behind(self.table, self.last.as_deref()) } else { None };
+    fn pass_hole(&mut self, error: Error) {
+        let on = if self.holes < HOLES_MAX { self.db.readable_behind(self.table, self.last.as_deref()) } else { None };
         let near = self.db.back(self.table, self.last.clone(), on.clone());
         let before = near.first().map(|(key, _)| key.clone()).or_else(|| on.clone());
 
-        self.gaps += 1;
-        self.ready.push_back(Met::Gap(self.last.clone(), before, error));
+        self.holes += 1;
+        self.ready.push_back(Met::Hole(self.last.clone(), before, error));
         self.push(near);
         self.from = on.map(Bound::Included);
     }
@@ -201,7 +201,7 @@ impl CorruptDb {
         catch_redb_panic(move || work(&open::read_tables(&fs, &file, cache_bytes)?))?
     }
 
-    /// Visits every row and gap of a table. Errors: those of `visit`.
+    /// Visits every row and hole of a table. Errors: those of `visit`.
     pub(crate) fn walk(&self, table: TableId, mut visit: impl FnMut(Met) -> Result<(), Error>) -> Result<(), Error> {
         self.walk_partitions(table, |met, _| visit(met))
     }
@@ -245,7 +245,7 @@ impl CorruptDb {
                     present.next_if(|stale| matches!(stale, Met::Row(other, _) if *other == key));
                     visit(judged(key, row), partition)?;
                 }
-                gap => visit(gap, partition)?,
+                hole => visit(hole, partition)?,
             }
         }
     }

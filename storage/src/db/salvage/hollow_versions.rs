@@ -8,7 +8,6 @@ use bytes::Bytes;
 
 use crate::db::schema::layout::Quoted;
 use crate::locks::lock;
-use crate::model::error::Error;
 use crate::model::request::{CompareTarget, Put, PutLease, PutValue};
 use crate::model::types::RevisionPair;
 
@@ -33,8 +32,6 @@ impl std::fmt::Display for Unknown {
 #[derive(Debug, Default)]
 pub(crate) struct Hollow {
     versions: Mutex<BTreeMap<RevisionPair, HollowVersion>>,
-    /// Why a frame of the WAL cannot be applied.
-    needed: Mutex<Option<String>>,
 }
 
 #[derive(Clone, Debug)]
@@ -81,16 +78,9 @@ impl Hollow {
         }
     }
 
-    /// Records that a condition depends on a lost field, so its frame cannot be applied.
-    pub(crate) fn need(&self, key: &Bytes, at: RevisionPair) -> Error {
-        let what = format!("a transaction depends on what is missing of key {}, revision {}", Quoted(key), at.main);
-        *lock(&self.needed) = Some(what.clone());
-        Error::corrupt("history", what)
-    }
-
-    /// Why a frame could not be applied, if one could not.
-    pub(crate) fn needed(&self) -> Option<String> {
-        lock(&self.needed).clone()
+    /// Why the replay ends at a transaction whose branch depends on this hollow version.
+    pub(crate) fn reason_to_stop(key: &Bytes, at: RevisionPair) -> String {
+        format!("a transaction depends on what is missing of key {}, revision {}", Quoted(key), at.main)
     }
 
     /// The hollow versions of each key, with a description of each loss.

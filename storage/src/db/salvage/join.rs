@@ -40,20 +40,20 @@ pub(super) struct Join {
     /// The version being read chunk by chunk, if `index` has it and it is intact so far.
     open: Option<(JoinEntry, ChunkCheck)>,
     /// The end of the current unreadable range of `changes`; `Some(None)` if it reaches the end of the table.
-    gap: Option<Option<Vec<u8>>>,
+    hole: Option<Option<Vec<u8>>>,
 }
 
-type Gap = (Option<Vec<u8>>, Option<Vec<u8>>);
+type Hole = (Option<Vec<u8>>, Option<Vec<u8>>);
 
 /// The findings of the walk over `index`.
 #[derive(Debug, Default)]
 struct Index {
     sum: Sum,
     /// Unreadable ranges; a bound of `None` is the start or end of the table.
-    gaps: Vec<Gap>,
+    holes: Vec<Hole>,
     altered: BTreeSet<Vec<u8>>,
-    /// The keys whose newest row may have lain in a gap.
-    behind_gaps: BTreeSet<Bytes>,
+    /// The keys whose newest row may have lain in a hole.
+    behind_holes: BTreeSet<Bytes>,
     /// True if the table has exactly the expected rows.
     exact: bool,
 }
@@ -78,7 +78,7 @@ impl Join {
         join.walk_index(source, &mut sorter)?;
         let expected = meta.map(|meta| meta.sums.of(TableId::Index));
         join.index.exact =
-            join.index.gaps.is_empty() && join.index.altered.is_empty() && expected == Some(join.index.sum);
+            join.index.holes.is_empty() && join.index.altered.is_empty() && expected == Some(join.index.sum);
         let mut entries = sorter.finish()?.peekable();
         source.walk(TableId::Changes, |met| join.changes(met, &mut entries))?;
         join.close()?;
@@ -106,7 +106,7 @@ impl Join {
                         prefix.clone_into(&mut last_prefix);
                         // A put in `kept_index` was replaced, so a newer row of its key is missing.
                         if partition == Partition::Kept && layout::ends_in_put(&row) {
-                            self.index.behind_gaps.extend(user_key(&key));
+                            self.index.behind_holes.extend(user_key(&key));
                         }
                     }
 
@@ -119,15 +119,15 @@ impl Join {
                     }
                 }
                 Met::Altered(key, ..) => drop(self.index.altered.insert(key)),
-                Met::Gap(after, before, error) => {
+                Met::Hole(after, before, error) => {
                     let keys = || Some((user_key(after.as_deref()?)?, user_key(before.as_deref()?)?));
                     let what = format!("rows cannot be read: {error}");
                     self.lost.push(Lost { table: "index", keys: keys(), revisions: None, what });
-                    // A key's newest version sorts first, so the first key after a gap may have lost it in the gap.
+                    // A key's newest version sorts first, so the first key after a hole may have lost it in the hole.
                     if partition == Partition::Present {
-                        self.index.behind_gaps.extend(before.as_deref().and_then(user_key));
+                        self.index.behind_holes.extend(before.as_deref().and_then(user_key));
                     }
-                    self.index.gaps.push((after, before));
+                    self.index.holes.push((after, before));
                 }
             }
             Ok(())
@@ -148,7 +148,7 @@ impl Join {
         match met {
             Met::Row(row_key, row) => {
                 self.up_to(Some(&row_key), entries)?;
-                self.gap = None;
+                self.hole = None;
                 if layout::is_chunk(&row_key) {
                     return Ok(());
                 }
@@ -170,7 +170,7 @@ impl Join {
                     None => Ok(()),
                 }
             }
-            Met::Gap(after, before, error) => {
+            Met::Hole(after, before, error) => {
                 if let Some(after) = after.as_deref() {
                     self.up_to(Some(after), entries)?;
                 }
@@ -178,7 +178,7 @@ impl Join {
                 let revisions = revision(after.as_deref()).zip(revision(before.as_deref()));
                 let what = format!("rows cannot be read: {error}");
                 self.lost.push(Lost { table: "history", keys: None, revisions, what });
-                self.gap = Some(before);
+                self.hole = Some(before);
                 Ok(())
             }
         }
@@ -187,7 +187,7 @@ impl Join {
     /// Handles the versions below `row_key` that only `index` has.
     fn up_to(&mut self, row_key: Option<&[u8]>, entries: &mut Peekable<Sorted>) -> Result<(), Error> {
         while let Some(entry) = take_if(entries, |other| row_key.is_none_or(|row_key| other < row_key))? {
-            let unreadable = self.gap.as_ref().is_some_and(|end| {
+            let unreadable = self.hole.as_ref().is_some_and(|end| {
                 end.as_ref().is_none_or(|end| layout::change_key(entry.at).as_slice() < end.as_slice())
             });
             self.index_alone(&entry, unreadable)?;
@@ -304,10 +304,10 @@ impl Join {
     fn settle(&mut self, expected: Option<u64>) {
         self.lost.extend(self.bad.iter().map(|(at, (key, what))| Lost::version("index", key, *at, what)));
         let known = self.good + self.bad.len() as u64;
-        let vanished = expected.map_or(u64::from(!self.index.gaps.is_empty()), |rows| rows.saturating_sub(known));
+        let vanished = expected.map_or(u64::from(!self.index.holes.is_empty()), |rows| rows.saturating_sub(known));
         self.whole = self.bad.is_empty() && vanished == 0 && expected == Some(self.good);
         if vanished > 0 {
-            self.doubtful = std::mem::take(&mut self.index.behind_gaps);
+            self.doubtful = std::mem::take(&mut self.index.behind_holes);
             let what = match expected {
                 Some(_) => format!("{vanished} versions are in neither table; keys that may be concerned are left out"),
                 None => {

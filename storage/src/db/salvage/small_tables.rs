@@ -42,7 +42,7 @@ impl Small {
                     Met::Row(key, _) => {
                         first.get_or_insert(format!("{} cannot be decoded", layout::row_name(table.name(), &key)));
                     }
-                    Met::Altered(_, _, error) | Met::Gap(_, _, error) => drop(first.get_or_insert(error.to_string())),
+                    Met::Altered(_, _, error) | Met::Hole(_, _, error) => drop(first.get_or_insert(error.to_string())),
                 }
                 Ok(())
             })?;

@@ -1,18 +1,20 @@
 //! Kept history: its oldest retained revision, its gaps and its policy. They are the row `kept` of `meta`.
 //!
 //! ```text
-//! kept  oldest retained i64 · gaps swept i64 · seconds u64 · nanoseconds u32 · has a limit u8 · limit u64 ·
+//! kept  oldest retained i64 · retire cursor i64 · seconds u64 · nanoseconds u32 · has a limit u8 · limit u64 ·
 //!       number u64 · skipped prefixes · gaps
 //! gap   begins i64 · start · end as on etcd's wire                       (a key is its length u64 and its bytes)
 //! ```
 //!
-//! The gaps of busy keys come first, and end with a gap that begins at the lowest number. Earlier releases drop that
-//! mark, and treat the gaps before it as forgotten keys. The busy gaps that keep their deletions come before the other
-//! busy gaps, and end with a mark at the next number. Earlier releases drop that mark too, and then no longer show
-//! those deletions.
+//! A stored gap has no field for its kind. The gaps are sorted by kind instead, and a *marker* ends each kind: a gap of
+//! all keys that begins at an impossible revision. A marker is left out if no gap precedes it.
 //!
-//! The Kubernetes clusters come last. Each has the form of a gap that begins at the third lowest number, with its
-//! prefix as the start and the revision of its deletion as the end. Earlier releases drop these too.
+//! | in this order | `begins` |
+//! |---|---|
+//! | the gaps of the kind `EvictedExceptDeletions`, and a marker | `i64::MIN + 1` in the marker |
+//! | the gaps of the kind `Evicted`, and a marker | `i64::MIN` in the marker |
+//! | the gaps of the kind `Excluded` | |
+//! | the Kubernetes clusters, each with its prefix as the start and the revision of its deletion as the end | `i64::MIN + 2` |
 //!
 //! Flush and sweep take the oldest retained revision from this row, so it is durable before a version below it is
 //! dropped. The row has the policy too: a program that opens the directory without naming one drops no kept history.
@@ -33,27 +35,27 @@ use crate::memtable::MemtableData;
 use crate::model::clusters::{ClusterSkips, KnownClusters};
 use crate::model::error::Error;
 use crate::model::fields::Fields;
-use crate::model::history::{HistoryGap, HistoryPolicy, OldVersions, OldestRetained};
+use crate::model::history::{GapKind, HistoryGap, HistoryPolicy, OldVersions, OldestRetained};
 use crate::model::request::{Key, KeyRange, RangeEnd};
 use crate::model::types::Revision;
 
 const NAME: &str = "kept";
 /// A flush compares each key with every gap. Beyond this number, forgotten ranges are joined.
 const GAPS_MAX: usize = 256;
-const END_OF_BUSY_GAPS: Revision = Revision(i64::MIN);
+const END_OF_EVICTED_GAPS: Revision = Revision(i64::MIN);
 const END_OF_GAPS_WITH_DELETIONS: Revision = Revision(i64::MIN + 1);
 const CLUSTER: Revision = Revision(i64::MIN + 2);
 
-/// The versions that database file keeps below the compacted revision.
+/// The versions that the database file keeps below the compacted revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeptHistory {
     pub(crate) policy: HistoryPolicy,
     /// Never decreases, and never exceeds a compacted revision that is in the WAL.
     pub(crate) oldest_retained: Revision,
-    /// The second cursor of the sweep. It runs ahead of the oldest retained revision, and visits only skipped and
-    /// forgotten keys.
-    pub(crate) gaps_swept: Revision,
-    /// Busy ranges; then forgotten ranges and prefixes that are skipped no longer, oldest first.
+    /// The cursor of the sweep's retire pass. It runs ahead of the oldest retained revision, up to the compacted one.
+    pub(crate) retire_cursor: Revision,
+    /// Sorted by kind, as they are stored. The excluded ones are forgotten ranges and prefixes that are skipped no
+    /// longer, oldest first.
     gaps: Vec<HistoryGap>,
     pub(crate) clusters: KnownClusters,
 }
@@ -66,11 +68,11 @@ impl KeptHistory {
         let clusters = old.map(|old| old.clusters.clone()).unwrap_or_default();
         let are_skipped = ClusterSkips::new(&clusters, &policy.skip, compacted);
         let resumed = were_skipped.folders().filter(|folder| are_skipped.folder_of(folder.bytes()).is_none());
-        gaps.extend(resumed.map(|folder| HistoryGap::new(KeyRange::prefix(folder), compacted)));
+        gaps.extend(resumed.map(|folder| HistoryGap::excluded(KeyRange::prefix(folder), compacted)));
 
         let is_skipped = |range: &KeyRange| policy.skip.iter().any(|skip| KeyRange::prefix(skip.clone()) == *range);
         gaps.retain(|gap| gap.begins > oldest_retained && !is_skipped(&gap.range));
-        KeptHistory { policy, oldest_retained, gaps_swept: Revision(0), gaps, clusters }
+        KeptHistory { policy, oldest_retained, retire_cursor: Revision(0), gaps, clusters }
     }
 
     pub(crate) fn raise_oldest_retained(&mut self, to: Revision) {
@@ -79,7 +81,7 @@ impl KeptHistory {
         self.clusters.drop_deleted(self.oldest_retained);
     }
 
-    /// Adds gaps, and sends the second cursor back to sweep them.
+    /// Adds gaps, and sends the retire cursor back to sweep them.
     pub(crate) fn forget(&mut self, gaps: &[HistoryGap]) {
         gaps.iter().for_each(|gap| self.add_forgotten(gap));
 
@@ -102,36 +104,36 @@ impl KeptHistory {
         let is_prefix = new.range == KeyRange::prefix(new.range.start.clone());
         self.gaps.retain(|gap| {
             let is_within = is_prefix && stem(&gap.range).starts_with(new.range.start.bytes());
-            gap.is_busy || gap.begins > begins || !(is_within || gap.range == new.range)
+            gap.is_evicted() || gap.begins > begins || !(is_within || gap.range == new.range)
         });
         if begins > self.oldest_retained {
-            self.gaps_swept = self.gaps_swept.min(swept);
-            self.gaps.push(HistoryGap::new(new.range.clone(), begins));
+            self.retire_cursor = self.retire_cursor.min(swept);
+            self.gaps.push(HistoryGap::excluded(new.range.clone(), begins));
         }
     }
 
     /// One gap for the two forgotten ranges with the longest common prefix.
     fn narrowest_join(&self) -> Option<HistoryGap> {
-        let forgotten = self.gaps.iter().filter(|gap| !gap.is_busy);
+        let forgotten = self.gaps.iter().filter(|gap| !gap.is_evicted());
         let mut stems: Vec<(Bytes, Revision)> = forgotten.map(|gap| (stem(&gap.range), gap.begins)).collect();
         stems.sort_unstable();
 
         let joins = stems.iter().zip(stems.iter().skip(1));
         let joins = joins.map(|(one, next)| (common_prefix(&one.0, &next.0), one.1.max(next.1)));
         let (prefix, begins) = joins.max_by_key(|(prefix, _)| prefix.len())?;
-        Some(HistoryGap::new(Key::new(prefix).map_or_else(|_| KeyRange::all(), KeyRange::prefix), begins))
+        Some(HistoryGap::excluded(Key::new(prefix).map_or_else(|_| KeyRange::all(), KeyRange::prefix), begins))
     }
 
     /// The revision below which exactly this range is forgotten already, or else the oldest retained revision.
     pub(crate) fn forgotten_below(&self, range: &KeyRange) -> Revision {
-        let own = self.gaps.iter().filter(|gap| !gap.is_busy && gap.range == *range);
+        let own = self.gaps.iter().filter(|gap| !gap.is_evicted() && gap.range == *range);
         own.map(|gap| gap.begins).fold(self.oldest_retained, Revision::max)
     }
 
-    /// Adds the gap of a busy key or prefix whose versions are gone already. It replaces the busy gaps that it covers.
-    pub(crate) fn add_busy_gap(&mut self, new: HistoryGap) {
+    /// Adds the gap of a key or prefix whose versions are evicted already, in place of the evicted gaps that it covers.
+    pub(crate) fn add_evicted(&mut self, new: HistoryGap) {
         let is_covered = |gap: &HistoryGap| {
-            gap.is_busy && covers(&new.range, &gap.range) && gap.begins <= new.begins && gap.lacks() <= new.lacks()
+            gap.is_evicted() && covers(&new.range, &gap.range) && gap.begins <= new.begins && gap.lacks() <= new.lacks()
         };
         self.gaps.retain(|gap| !is_covered(gap));
         let index = self.gaps.partition_point(|gap| gap.lacks() < new.lacks());
@@ -140,28 +142,28 @@ impl KeptHistory {
 
     /// A compaction has reached this revision, or the row could not name it.
     pub(crate) fn known_compacted(&self) -> Revision {
-        let busy = self.gaps.iter().filter(|gap| gap.is_busy).map(|gap| gap.begins);
-        busy.fold(self.oldest_retained.max(self.gaps_swept), Revision::max)
+        let evicted = self.gaps.iter().filter(|gap| gap.is_evicted()).map(|gap| gap.begins);
+        evicted.fold(self.oldest_retained.max(self.retire_cursor), Revision::max)
     }
 
     pub(crate) fn gaps(&self) -> &[HistoryGap] {
         &self.gaps
     }
 
-    pub(crate) fn busy_gaps(&self) -> usize {
-        self.gaps.iter().filter(|gap| gap.is_busy).count()
+    pub(crate) fn evicted_gaps(&self) -> usize {
+        self.gaps.iter().filter(|gap| gap.is_evicted()).count()
     }
 
-    /// The revision below which a busy key or prefix has none of these versions.
+    /// The revision below which these versions of a key or prefix are expired or evicted.
     pub(crate) fn begins_of(&self, range: &KeyRange, versions: OldVersions) -> Revision {
         let covering =
-            self.gaps.iter().filter(|gap| gap.is_busy && gap.lacks() >= versions && covers(&gap.range, range));
+            self.gaps.iter().filter(|gap| gap.is_evicted() && gap.lacks() >= versions && covers(&gap.range, range));
         covering.map(|gap| gap.begins).fold(self.oldest_retained.max(Revision::FIRST), Revision::max)
     }
 
     /// The oldest retained revision of each key at a compacted revision.
     pub(crate) fn oldest_retained_by_key(&self, compacted: Revision) -> OldestRetained {
-        let skipped = |prefix: &Key| HistoryGap::new(KeyRange::prefix(prefix.clone()), compacted);
+        let skipped = |prefix: &Key| HistoryGap::excluded(KeyRange::prefix(prefix.clone()), compacted);
         let gaps = self.gaps.iter().cloned().chain(self.policy.skip.iter().map(skipped));
         let clusters = ClusterSkips::new(&self.clusters, &self.policy.skip, compacted);
         OldestRetained { of_all_keys: self.oldest_retained, gaps: gaps.collect(), clusters }
@@ -192,8 +194,8 @@ impl KeptHistory {
             has_changed |= kept.clusters.learn(change);
         }
         if kept.clusters.0.len() > known {
-            // The second cursor may have passed leases and events of the new cluster.
-            kept.gaps_swept = kept.gaps_swept.min(kept.oldest_retained);
+            // The retire pass may have passed leases and events of the new cluster.
+            kept.retire_cursor = kept.retire_cursor.min(kept.oldest_retained);
         }
 
         if has_changed {
@@ -209,18 +211,19 @@ impl KeptHistory {
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let HistoryPolicy { retention, bytes_max, skip } = &self.policy;
-        out.extend([self.oldest_retained.0, self.gaps_swept.0].into_iter().flat_map(i64::to_be_bytes));
+        out.extend([self.oldest_retained.0, self.retire_cursor.0].into_iter().flat_map(i64::to_be_bytes));
         out.extend(retention.as_secs().to_be_bytes());
         out.extend(retention.subsec_nanos().to_be_bytes());
         out.push(bytes_max.is_some().into());
         out.extend([bytes_max.unwrap_or(0), skip.len() as u64].into_iter().flat_map(u64::to_be_bytes));
         skip.iter().for_each(|prefix| push_bytes(out, prefix.bytes()));
-        let (busy, others) = self.gaps.split_at(self.busy_gaps());
-        let (with_deletions, without) = busy.split_at(busy.partition_point(|gap| gap.keeps_deletions));
-        let mark = |gaps: &[HistoryGap], end| (!gaps.is_empty()).then(|| HistoryGap::new(KeyRange::all(), end));
-        let first_mark = mark(with_deletions, END_OF_GAPS_WITH_DELETIONS);
-        let second_mark = mark(busy, END_OF_BUSY_GAPS);
-        let gaps = with_deletions.iter().chain(&first_mark).chain(without).chain(&second_mark).chain(others);
+
+        let (evicted, excluded) = self.gaps.split_at(self.evicted_gaps());
+        let (with_deletions, without) = evicted.split_at(evicted.partition_point(HistoryGap::keeps_deletions));
+        let marker = |gaps: &[HistoryGap], end| (!gaps.is_empty()).then(|| HistoryGap::excluded(KeyRange::all(), end));
+        let first_marker = marker(with_deletions, END_OF_GAPS_WITH_DELETIONS);
+        let second_marker = marker(evicted, END_OF_EVICTED_GAPS);
+        let gaps = with_deletions.iter().chain(&first_marker).chain(without).chain(&second_marker).chain(excluded);
         for HistoryGap { range, begins, .. } in gaps {
             out.extend(begins.0.to_be_bytes());
             push_bytes(out, range.start.bytes());
@@ -239,7 +242,7 @@ impl KeptHistory {
 
     pub(crate) fn decode(fields: &mut Fields<'_>) -> Result<KeptHistory, Error> {
         let oldest_retained = Revision(fields.i64()?);
-        let gaps_swept = Revision(fields.i64()?);
+        let retire_cursor = Revision(fields.i64()?);
         let retention = Duration::from_secs(fields.u64()?).saturating_add(Duration::from_nanos(fields.u32()?.into()));
         let bytes_max = (fields.u8()? != 0).then_some(fields.u64()?);
         let skip = (0..fields.u64()?).map(|_| read_key(fields)).collect::<Result<_, _>>()?;
@@ -256,13 +259,22 @@ impl KeptHistory {
 
             let range = KeyRange::from_wire(read_key(fields)?, read_bytes(fields)?);
             match begins {
-                END_OF_GAPS_WITH_DELETIONS => gaps.iter_mut().for_each(|gap| gap.keeps_deletions = true),
-                END_OF_BUSY_GAPS => gaps.iter_mut().for_each(|gap| gap.is_busy = true),
-                _ => gaps.push(HistoryGap::new(range, begins)),
+                END_OF_GAPS_WITH_DELETIONS => assign_kind(&mut gaps, GapKind::EvictedExceptDeletions),
+                END_OF_EVICTED_GAPS => assign_kind(&mut gaps, GapKind::Evicted),
+                _ => gaps.push(HistoryGap::excluded(range, begins)),
             }
         }
         let policy = HistoryPolicy { retention, bytes_max, skip };
-        Ok(KeptHistory { policy, oldest_retained, gaps_swept, gaps, clusters: KnownClusters(clusters.into()) })
+        Ok(KeptHistory { policy, oldest_retained, retire_cursor, gaps, clusters: KnownClusters(clusters.into()) })
+    }
+}
+
+/// Gives a marker's kind to the gaps since the previous marker. They were decoded as excluded ones.
+fn assign_kind(gaps: &mut [HistoryGap], kind: GapKind) {
+    for gap in gaps {
+        if gap.kind == GapKind::Excluded {
+            gap.kind = kind;
+        }
     }
 }
 

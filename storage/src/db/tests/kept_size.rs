@@ -37,7 +37,7 @@ fn swept(fs: &Arc<dyn FileSystem>, compresses: bool, last: i64, value_len: usize
     db.set_kept(Some(&KeptHistory::with_policy(None, policy, Revision(0)))).unwrap();
     db.set_compression(compresses).unwrap();
     db.flush(&memtable(1, last, changes(last, value_len)), Garbage::Drop).unwrap();
-    while db.reader().unwrap().kept().unwrap().gaps_swept < Revision(last) {
+    while db.reader().unwrap().kept().unwrap().retire_cursor < Revision(last) {
         db.sweep(Revision(last), rows).unwrap();
     }
     db
@@ -90,7 +90,7 @@ fn put_rows(db: &Db, rows: &[(Vec<u8>, Vec<u8>)]) {
 fn forget(db: &Db, position: u64, name: &'static str) {
     let mut memtable = memtable(position, 300, Vec::new());
     memtable.applied.revision = Revision(300);
-    memtable.forgotten.push(HistoryGap::new(KeyRange::single(Key::new(name).unwrap()), Revision(300)));
+    memtable.forgotten.push(HistoryGap::excluded(KeyRange::single(Key::new(name).unwrap()), Revision(300)));
     db.flush(&memtable, Garbage::Drop).unwrap();
 }
 
@@ -154,7 +154,7 @@ fn rows_that_a_release_without_a_count_has_outdated_are_not_believed() {
         },
         |db| {
             let versions = crate::model::history::OldVersions::Replaced;
-            db.widen_busy_gap(&KeyRange::all(), versions, Revision(200), 1000).unwrap();
+            db.evict(&KeyRange::all(), versions, Revision(200), 1000).unwrap();
         },
     ];
     for change in changes {

@@ -3,14 +3,12 @@
 //! | file | does |
 //! |---|---|
 //! | `flush.rs` | writes a memtable. `drop_plan.rs` chooses the versions to drop, `value_form.rs` the form of each value, and `flush_size.rs` bounds the disk space |
-//! | `sweep.rs` | deletes the versions that a compaction has made unreadable |
+//! | `sweep.rs` | deletes the versions that a compaction has made unreadable, in three passes: expire, retire, evict |
 //! | `index_rows.rs`, `change_rows.rs` | build the rows of the two main tables |
-//! | `gap_sweep.rs`, `busy_gap.rs` | drop the kept history of some keys early |
-//! | `move_rows.rs` | moves the rows of kept history from `index` to `kept_index`, and back for a downgrade |
+//! | `move_rows.rs` | moves the rows of kept history from `index` to `kept_index` |
 //! | `deltas.rs`, `recode.rs`, `encoded_value.rs` | store values as deltas or compressed, or decode them again |
 //! | `relocation.rs` | copies the values of a value file into `changes` |
 
-mod busy_gap;
 pub(super) mod change_rows;
 pub(super) mod commit_size;
 pub(super) mod deltas;
@@ -18,7 +16,6 @@ mod drop_plan;
 pub(super) mod encoded_value;
 pub(super) mod flush;
 pub(super) mod flush_size;
-mod gap_sweep;
 pub(super) mod index_rows;
 pub(super) mod move_rows;
 pub(super) mod recode;

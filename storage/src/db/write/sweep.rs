@@ -1,11 +1,11 @@
 //! The sweep: the half of an MVCC compaction that deletes rows.
 //!
-//! A compaction at revision C only records C, and the sweep follows in the background. **It deletes a version below C
-//! if it is a tombstone, or if the key has a newer version at or below C.** Everything else stays: the values that a
-//! read at C sees, and the changes that a watch from C delivers.
+//! A compaction at revision C only records C in the WAL, and the sweep follows in the background. **It deletes a
+//! version below C if it is a tombstone, or if the key has a newer version at or below C.** Everything else stays: the
+//! values that a read at C sees, and the changes that a watch from C delivers.
 //!
-//! `is_garbage` is this rule. A deleted version loses its entry in the key's row of `index`, and its rows in `changes`.
-//! A row of `index` is deleted with its last entry.
+//! `is_garbage` is this rule. A deleted version loses its entry in the table `index`, which is sorted by key, and its
+//! rows in the table `changes`, which is sorted by revision.
 //!
 //! | version of a key | compact 3 | compact 4 | compact 5 |
 //! |---|---|---|---|
@@ -14,20 +14,39 @@
 //! | tombstone at 4 | stays | stays | deleted |
 //! | put at 5 | stays | stays | stays |
 //!
-//! **A flush drops versions too.** It applies the same rule to the keys that it writes anyway (`drop_plan.rs`). The
-//! sweep finds all other keys: it reads `changes` in revision order, from a cursor that is stored in `meta`.
+//! # Kept history, and the three passes
 //!
-//! With kept history, the oldest retained revision takes the role of C. `gap_sweep.rs` then sweeps the keys whose
-//! history is not kept, and moves the old rows of all others out of `index`. A pin, such as a running snapshot's,
-//! lowers C too: the caller passes the lowest pin as `compacted`.
+//! *Kept history* is the compacted versions that stay for a while, so that a mistake can be inspected and undone.
+//! etcd's reads and watches still fail below the compacted revision. Kept history reaches back to the *oldest retained
+//! revision*, which rises as versions age. A *gap* is a range of keys whose kept history begins later than that.
+//!
+//! Each pass reads `changes` from a cursor of its own, and applies the rule with its own C. `run` does that for all.
+//!
+//! | pass | runs up to | does |
+//! |---|---|---|
+//! | `expire` | the oldest retained revision | deletes the garbage of all keys |
+//! | `retire` | the compacted revision | deletes the garbage of *excluded* keys: those that the policy skips, or that were forgotten on request. Moves the rows of other keys that only kept history needs to `kept_index`, out of the way of reads |
+//! | `evict` | a target, for one range | deletes kept history early, when it lacks space, and records that gap |
+//!
+//! Without kept history, the oldest retained revision is the compacted one, and only `expire` runs.
+//!
+//! # What must hold
+//!
+//! - **C is durable first.** A crash must not bring back a revision whose versions are gone. The compacted revision is
+//!   in the WAL, and the oldest retained one in the database file, before a pass learns of them.
+//! - **A step is one commit,** with its cursor. After a crash the pass goes on from its last step.
+//! - **No pass overtakes the flush.** Its cursor would skip the versions that are still in a memtable.
+//! - **A running read is not affected.** Its redb transaction still sees the deleted rows. Work that spans several
+//!   transactions, such as a snapshot, *pins* its revision, and the caller passes the lowest pin as `compacted`.
+//!
+//! A flush applies the same rule to the keys that it writes anyway (`drop_plan.rs`), so the sweep often finds less.
 
 use std::collections::BTreeMap;
 
 use redb::ReadableTable;
 
 use super::index_rows::{self, KeyRow};
-use super::move_rows::MovePlan;
-use super::{busy_gap, gap_sweep};
+use super::move_rows::{self, MovePlan};
 use crate::db::file::errors::InTable;
 use crate::db::read::old_versions::VersionSummary;
 use crate::db::read::row_owner::RowOwner;
@@ -36,9 +55,10 @@ use crate::db::schema::layout;
 use crate::db::schema::meta::Meta;
 use crate::db::schema::tables::TableId;
 use crate::db::schema::transaction::{DbTxn, Rows};
-use crate::db::{KeptHistory, SweepReport};
+use crate::db::{Db, KeptHistory, SweepReport};
 use crate::model::error::Error;
-use crate::model::history::{OldVersions, OldestRetained};
+use crate::model::history::{HistoryGap, OldVersions, OldestRetained};
+use crate::model::request::KeyRange;
 use crate::model::types::{Revision, RevisionPair};
 
 /// A step ends early once the keys that it has read take this many bytes.
@@ -51,12 +71,51 @@ pub(super) struct Visit {
     tombstone: bool,
 }
 
-/// The outcome of `advance`.
-pub(super) struct Advanced {
-    /// The new `meta`, which is not written yet.
-    pub(super) meta: Meta,
-    pub(super) report: SweepReport,
-    pub(super) visits: Vec<Visit>,
+/// One step of a pass.
+struct Pass<'a> {
+    /// Below this cursor, the pass has deleted all its garbage: each of its keys has at most one version there, unless
+    /// the pass spares deletions or the key's rows are corrupt.
+    cursor: RevisionPair,
+    /// The revision at which the pass is done.
+    target: Revision,
+    rule: Rule<'a>,
+    /// About how many versions the step visits. It bounds the commit, for which a flush may have to wait.
+    rows_max: usize,
+}
+
+/// Which versions a pass may delete.
+enum Rule<'a> {
+    /// Those of all keys, up to the target.
+    Expire,
+    /// Those of each key up to its own oldest retained revision, which lies ahead of the cursor only in a gap.
+    Retire(&'a OldestRetained),
+    /// Those of one range, and of this kind.
+    Evict(&'a KeyRange, OldVersions),
+}
+
+impl Pass<'_> {
+    /// The revision C for a key; `None` if the pass leaves the key alone.
+    fn compacted_for(&self, key: &[u8]) -> Option<Revision> {
+        match self.rule {
+            Rule::Expire => Some(self.target),
+            Rule::Retire(oldest_retained) => Some(oldest_retained.of(key).min(self.target)),
+            Rule::Evict(range, _) if range.contains(key) => Some(self.target),
+            Rule::Evict(..) => None,
+        }
+    }
+
+    /// True if each tombstone and the put before it must stay, so that a deleted key can still be restored.
+    fn spares_deletions(&self) -> bool {
+        matches!(self.rule, Rule::Evict(_, OldVersions::Replaced))
+    }
+}
+
+/// The outcome of a step.
+struct Swept {
+    /// Where the next step of the pass begins.
+    cursor: RevisionPair,
+    visits: Vec<Visit>,
+    report: SweepReport,
 }
 
 /// The garbage of one key.
@@ -71,15 +130,15 @@ struct KeyGarbage {
 /// True if a compaction at `compacted` deletes the version at `at`. `visited` is a version of the same key, at or below
 /// `compacted`. Versions after `visited` are decided when the sweep reaches them.
 fn is_garbage(at: RevisionPair, visited: &Visit, compacted: Revision) -> bool {
+    debug_assert!(visited.at.main <= compacted, "a version above C replaces nothing that a read at C sees");
     let is_replaced = at < visited.at;
     let is_tombstone = at == visited.at && visited.tombstone;
     at.main < compacted && (is_replaced || is_tombstone)
 }
 
-/// Sweeps about `rows_max` versions without committing. Returns the new `meta`.
+/// Runs one step of `expire`, or of `retire` once `expire` has caught up. Returns the new `meta`; the caller commits.
 ///
-/// Sweeps up to the oldest retained revision, which without kept history is `compacted`. Once that is done, sweeps the
-/// keys whose history is not kept up to `compacted`.
+/// `expire` goes first, because `retire` would move rows that are about to be deleted.
 pub(crate) fn step(
     txn: &DbTxn<'_>,
     before: &Meta,
@@ -88,12 +147,13 @@ pub(crate) fn step(
     moves: &MovePlan,
 ) -> Result<(Meta, SweepReport), Error> {
     let kept = KeptHistory::read_in(txn.redb, before)?;
-    let upto = kept.as_ref().map_or(compacted, |kept| kept.oldest_retained.min(compacted));
-    let has_caught_up = before.cursor.main >= upto.min(before.applied.revision);
+    let expires_upto = kept.as_ref().map_or(compacted, |kept| kept.oldest_retained.min(compacted));
+    let has_caught_up = before.cursor.main >= expires_upto.min(before.applied.revision);
 
-    let Advanced { meta, report, .. } = match kept {
-        Some(kept) if has_caught_up => gap_sweep::step(txn, before, kept, compacted, rows_max, moves)?,
-        _ => advance(txn, before, &OldestRetained::even(upto), OldVersions::Deleted, upto, rows_max)?,
+    let mut meta = *before;
+    let report = match kept {
+        Some(kept) if has_caught_up => retire(txn, &mut meta, kept, compacted, rows_max, moves)?,
+        _ => expire(txn, &mut meta, expires_upto, rows_max)?,
     };
 
     failpoint!(SweepCursor, Err);
@@ -101,46 +161,109 @@ pub(crate) fn step(
     Ok((meta, report))
 }
 
-/// Moves the cursor of `before` towards `target` by about `rows_max` versions, and deletes the garbage of their keys.
-///
-/// `oldest_retained` gives each key its revision C of the rule; it is `target` for all keys, unless kept history has
-/// gaps. Only `busy_gap.rs` limits the garbage by `versions`; all other callers pass `OldVersions::Deleted`, which
-/// includes every kind.
-///
-/// Invariant: below the cursor that `step` passes, each key has at most one version, unless its rows of `index` are
-/// corrupt. That version is a put, or was written exactly at C. `gap_sweep.rs` and `busy_gap.rs` pass cursors of their
-/// own, which promise this only for the keys of their gaps.
+/// Deletes the garbage of all keys, towards the revision `target`.
+fn expire(txn: &DbTxn<'_>, meta: &mut Meta, target: Revision, rows_max: usize) -> Result<SweepReport, Error> {
+    let pass = Pass { cursor: meta.cursor, target, rule: Rule::Expire, rows_max };
+    let swept = run(txn, meta, &pass)?;
+
+    meta.cursor = swept.cursor;
+    Ok(swept.report)
+}
+
+/// Towards `compacted`, deletes the garbage of excluded keys, and moves the old rows of all others to `kept_index`.
+fn retire(
+    txn: &DbTxn<'_>,
+    meta: &mut Meta,
+    mut kept: KeptHistory,
+    compacted: Revision,
+    rows_max: usize,
+    moves: &MovePlan,
+) -> Result<SweepReport, Error> {
+    // Either half of the work may be behind: a new gap sends `retire_cursor` back, and `moved_upto` is low in a file
+    // from an earlier release or another member. Below the cursor of `expire`, nothing is left to do.
+    let behind = kept.retire_cursor.min(meta.moved_upto);
+    let cursor = meta.cursor.max(RevisionPair { main: behind, sub: 0 });
+    let oldest_retained = kept.oldest_retained_by_key(compacted);
+    let pass = Pass { cursor, target: compacted, rule: Rule::Retire(&oldest_retained), rows_max };
+    let swept = run(txn, meta, &pass)?;
+    let reached = swept.cursor.main;
+
+    kept.retire_cursor = kept.retire_cursor.max(reached);
+    kept.write(txn.redb)?;
+
+    // Reads below `moved_upto` search `kept_index` too, so it must rise in the commit that moves the rows.
+    meta.moved_upto = meta.moved_upto.max(reached);
+    move_rows::move_ended(txn, meta, &swept.visits, reached, moves)?;
+    Ok(swept.report)
+}
+
+impl Db {
+    /// Deletes these versions of `range` towards `target`, which must be compacted and flushed. Visits about `rows_max`
+    /// versions. Returns the revision at which the range's kept history now begins.
+    ///
+    /// The same commit records the gap, so no reader takes an evicted key for one that did not exist. Errors, all
+    /// fatal: `Io`, `Corrupt`.
+    pub(crate) fn evict(
+        &self,
+        range: &KeyRange,
+        versions: OldVersions,
+        target: Revision,
+        rows_max: usize,
+    ) -> Result<Revision, Error> {
+        self.commit(|txn, before| {
+            let Some(mut kept) = KeptHistory::read_in(txn.redb, before)? else { return Ok((*before, target)) };
+
+            // The beginning of the range's gap is this pass's cursor. A tombstone exactly there is still stored, so
+            // that revision is visited again, unless tombstones are spared anyway.
+            let skipped = match versions {
+                OldVersions::Replaced => 1,
+                OldVersions::Deleted => 0,
+            };
+            let cursor = RevisionPair { main: Revision(kept.begins_of(range, versions).0 + skipped), sub: 0 };
+
+            let mut meta = *before;
+            let swept = run(txn, &mut meta, &Pass { cursor, target, rule: Rule::Evict(range, versions), rows_max })?;
+            let begins = if swept.report.done { target } else { Revision(swept.cursor.main.0 - skipped) };
+
+            kept.add_evicted(HistoryGap::evicted(range.clone(), begins, versions));
+            kept.write(txn.redb)?;
+            meta.write(txn.redb)?;
+            Ok((meta, begins))
+        })
+    }
+}
+
+/// Runs one step of any pass: reads the next versions from `changes`, and deletes the garbage of their keys. Updates
+/// the sizes and checksums in `meta`. The caller stores the cursor.
 ///
 /// Each table loses its rows in key order. So a commit changes each page once, however many rows the page loses, and a
-/// page that redb's cache has evicted is not read and written again.
-pub(super) fn advance(
-    txn: &DbTxn<'_>,
-    before: &Meta,
-    oldest_retained: &OldestRetained,
-    versions: OldVersions,
-    target: Revision,
-    rows_max: usize,
-) -> Result<Advanced, Error> {
-    let mut meta = *before;
-    let mut index = IndexTables::open(txn, &meta)?;
+/// page that has left redb's cache is not read and written again.
+fn run(txn: &DbTxn<'_>, meta: &mut Meta, pass: &Pass<'_>) -> Result<Swept, Error> {
+    let mut index = IndexTables::open(txn, meta)?;
     let mut changes = Rows::open(txn, TableId::Changes, &meta.sums)?;
 
-    // Read the next versions from `changes`. Revisions that are not flushed yet wait for a later step.
-    let upto = target.min(before.applied.revision);
-    let visits = next_visits(&index, &changes, meta.cursor, upto, rows_max)?;
+    // `meta.applied` is the state of the last flush. Later revisions wait for a later step.
+    let upto = pass.target.min(meta.applied.revision);
+    let visits = next_visits(&index, &changes, pass.cursor, upto, pass.rows_max)?;
     let last = visits.last().map(|visit| visit.at.main);
     let done = last.is_none_or(|last| last >= upto);
 
-    // A key's newest visit supersedes its other visits, and whatever earlier steps have left of the key.
-    let due = visits.iter().filter(|visit| visit.at.main <= oldest_retained.of(&visit.key));
-    let newest_by_key: BTreeMap<&[u8], &Visit> = due.map(|visit| (visit.key.as_slice(), visit)).collect();
+    // A key's newest visit at or below its C decides: it replaces the key's other visits, and whatever earlier steps
+    // have left of the key.
+    let mut newest_by_key: BTreeMap<&[u8], (&Visit, Revision)> = BTreeMap::new();
+    for visit in &visits {
+        if let Some(compacted) = pass.compacted_for(&visit.key)
+            && visit.at.main <= compacted
+        {
+            newest_by_key.insert(&visit.key, (visit, compacted));
+        }
+    }
 
     // Delete the garbage from `index`.
     let mut removed = Vec::new();
-    for visit in newest_by_key.into_values() {
+    for (visit, compacted) in newest_by_key.into_values() {
         let prefix = layout::key_prefix(&visit.key);
-        let compacted = oldest_retained.of(&visit.key).min(target);
-        let garbage = find_garbage(&index, &prefix, visit, versions, compacted)?;
+        let garbage = find_garbage(&index, &prefix, visit, compacted, pass)?;
         for version in &garbage.versions {
             let bytes = visit.key.len() as u64 + version.value_bytes;
             meta.totals.dead_bytes = meta.totals.dead_bytes.saturating_sub(bytes);
@@ -161,13 +284,13 @@ pub(super) fn advance(
     }
 
     let report = SweepReport { rows_visited: visits.len() as u64, versions_dropped: removed.len() as u64, done };
-    index.close(&mut meta)?;
+    index.close(meta)?;
     changes.close(&mut meta.sums);
 
     // A tombstone exactly at the compacted revision stays, so the next compaction must visit that revision again.
     let next = if done { upto } else { last.map_or(upto, Revision::next) };
-    meta.cursor = meta.cursor.max(RevisionPair { main: next, sub: 0 });
-    Ok(Advanced { meta, report, visits })
+    let cursor = pass.cursor.max(RevisionPair { main: next, sub: 0 });
+    Ok(Swept { cursor, visits, report })
 }
 
 /// Reads about `rows_max` versions from `changes`, from the cursor up to the revision `upto`.
@@ -191,6 +314,7 @@ fn next_visits(
     let mut key_bytes = 0;
     for row in changes.table.range::<&[u8]>(start.as_slice()..=end.as_slice()).in_table("history")? {
         let (row_key, row) = row.in_table("history")?;
+        // A long value continues in further rows, which are no versions.
         if layout::is_chunk(row_key.value()) {
             continue;
         }
@@ -213,9 +337,10 @@ fn find_garbage(
     index: &IndexTables<'_>,
     prefix: &[u8],
     visit: &Visit,
-    versions: OldVersions,
     compacted: Revision,
+    pass: &Pass<'_>,
 ) -> Result<KeyGarbage, Error> {
+    // A key's versions sort newest first, so this range has the visited version and all older ones.
     let start = layout::index_key(prefix, visit.at);
     let end = layout::after_key(prefix);
     let mut garbage = KeyGarbage::default();
@@ -225,15 +350,15 @@ fn find_garbage(
         for row in table.range::<&[u8]>(start.as_slice()..end.as_slice()).in_table("index")? {
             let (row_key, row) = row.in_table("index")?;
             let Ok(row) = KeyRow::read(row_key.value(), row.value()) else {
-                // The corrupt row stays, and so do the older rows; the scrub reports it. A visited tombstone must then
-                // stay too, or their puts would reappear.
+                // The corrupt row stays, and so do the older rows; the background check for corruption reports it. A
+                // visited tombstone must then stay too, or their puts would reappear.
                 garbage.versions.retain(|version| version.at != visit.at);
                 return Ok(garbage);
             };
 
             let found_before = garbage.versions.len();
             for version in row.versions.iter().rev().map(VersionSummary::of_version) {
-                let is_spared = busy_gap::spares(versions, version, newer_is_tombstone);
+                let is_spared = pass.spares_deletions() && (version.tombstone || newer_is_tombstone);
                 if is_garbage(version.at, visit, compacted) && !is_spared {
                     garbage.versions.push(version);
                 }

@@ -6,9 +6,10 @@
 use std::time::Duration;
 
 use crate::engine::commit::Committer;
-use crate::engine::commit::planner::OwnFrame;
+use crate::engine::commit::own_frame::OwnFrame;
 use crate::engine::queue::Queued;
 use crate::model::error::Error;
+use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::time::TimeCorrection;
 
 /// Shorter pauses of the process are not worth a new row for each lease.
@@ -39,7 +40,7 @@ impl Committer {
         };
 
         if let Some(correction) = correction {
-            frame.commands.insert(0, Queued::unanswered(correction.command())?);
+            frame.commands.insert(0, Queued::unanswered(Command::CorrectTime(correction))?);
         }
         Ok(wall_ms)
     }

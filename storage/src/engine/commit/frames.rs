@@ -1,6 +1,8 @@
 //! The path of every write: persist, apply, publish, reply.
 //!
-//! A *frame* is a batch of commands that share one write to the WAL and one fsync (group commit).
+//! A *command* is a request that changes the store, such as a put or a compaction. A *frame* is a batch of commands
+//! that share one write to the write-ahead log (WAL) and one fsync: group commit. A frame's *position* is its number in
+//! the WAL. One thread, the *committer*, takes the frames through four steps. Its *planner* fills them from a queue.
 //!
 //! 1. **Persist**: append the frame to the WAL, and fsync it.
 //! 2. **Apply**: add its new versions to the active memtable.
@@ -16,17 +18,22 @@
 //! | after 4, before a flush | the same: the replay restores the acknowledged write, with the same revision |
 //!
 //! The database file is not written on this path. It receives the changes with a later flush, and until then the WAL is
-//! their only durable copy.
+//! their only durable copy. A flush stores its last position together with its rows. The next start *replays* the
+//! frames after that position: it applies them again, which gives the same revisions (`keyspace/lifecycle/replay.rs`).
+//!
+//! On a member of a cluster, Raft does step 1: a frame is persisted once a quorum has it. Steps 2 and 3 then run on
+//! every member, and step 4 on the one that proposed the frame.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::engine::commit::Committer;
-use crate::engine::commit::planner::OwnFrame;
+use crate::engine::commit::own_frame::OwnFrame;
 use crate::engine::commit::value_spans::FrameValues;
 use crate::engine::queue::Queued;
 use crate::engine::shared::Shared;
 use crate::engine::space;
+use crate::locks::lock;
 use crate::model::error::Error;
 use crate::model::types::Revision;
 use crate::mvcc::apply::command::Command;
@@ -44,15 +51,18 @@ impl Committer {
     /// Commits a frame that the planner has filled. A single node runs all four steps before this returns. A member
     /// only prepares the proposal to Raft.
     ///
-    /// A logged frame cannot be refused or changed. So before logging it, this refuses the commands that would read a
-    /// corrupt row, lets kube-apiserver's put of its compaction key pass NOSPACE, and gives the frame its timestamp.
+    /// A logged frame cannot be refused or changed, so whatever depends on this machine is settled here.
     pub(super) fn commit(&mut self, mut frame: OwnFrame) -> Result<(), Error> {
+        // A command that reads a corrupt row would stop the store, and so would every replay of it.
         self.refuse_corrupt(&mut frame)?;
         if frame.is_empty() {
             return Ok(());
         }
 
+        // kube-apiserver puts a key before it compacts. That put must pass NOSPACE, or a full store would stay full.
         frame.commands = space::lift_alarms(&self.state, frame.commands)?;
+
+        // Step 2 reads no clock, so the frame carries its time.
         let time_ms = self.date(&mut frame)?;
         self.encode_and_log(frame, time_ms)
     }
@@ -62,6 +72,7 @@ impl Committer {
         frame.times.decided = self.shared.clock.monotonic();
         self.at_rest = false;
 
+        // The expiries of leases follow the commands, so that a renewal in the same frame wins.
         let header = self.planner.in_flight.next_header(&self.state.applied, time_ms);
         let expiries: Vec<Command> =
             frame.expiries.iter().map(|due| Command::LeaseExpire(due.id, due.renewed_at)).collect();
@@ -113,11 +124,13 @@ impl Committer {
         Ok(())
     }
 
-    /// Step 2: runs the state machine on the frame's commands.
+    /// Step 2: applies the frame's commands (`mvcc/apply/`). Also returns the keys that they have created and deleted,
+    /// which keep the cached key counts of ranges right.
     fn apply(&mut self, incoming: &Incoming<'_>, begun: Duration) -> Result<(Effects, Turnover), Error> {
         failpoint!(Apply, Err);
         let mut sources = self.shared.published().sources.clone();
         if let Some(frame) = self.planner.in_flight.frames().next() {
+            // `refuse_corrupt` has looked the frame's keys up already.
             sources = frame.preread.add_to(sources);
         }
 
@@ -133,6 +146,8 @@ impl Committer {
     }
 
     /// Step 3: publishes the new state under one lock, and then delivers its watch events.
+    ///
+    /// A read takes its revision under the same lock. So it sees all of the frame or none of it.
     fn publish(&mut self, effects: &Effects, turnover: &Turnover) {
         failpoint!(Publish);
         let log_bytes = self.wal.size_bytes();
@@ -141,6 +156,7 @@ impl Committer {
 
         self.shared.publish_frame(|head| {
             let compacted = head.compacted;
+            debug_assert!(head.revision <= self.state.applied.revision, "a published revision is never taken back");
             head.set_applied(&self.state, self.shared.volume.member);
             failpoint!(PublishHalf);
 
@@ -148,7 +164,7 @@ impl Committer {
                 self.shared.meters.compacted_at_ms.store(self.state.applied.time_ms, Ordering::Relaxed);
             }
             if effects.clock.is_some() {
-                head.clock_correction.clone_from(&effects.clock);
+                lock(&self.shared.reports.clock_correction).clone_from(&effects.clock);
             }
             head.range_counts.learn(turnover);
             head.disk.record_wal_size(log_bytes);
@@ -157,6 +173,7 @@ impl Committer {
             self.shared.lease_clock.learn(&effects.leases, now, self.shared.sequencer.lease_grace());
         });
 
+        // Waking the thread that serves the watches costs more than delivering a few events here.
         if !(self.deliver_if_small)(&self.shared, self.state.applied.revision) {
             self.shared.wake_hub();
         }
@@ -166,12 +183,15 @@ impl Committer {
     }
 
     /// Step 4: sends each caller its outcome, with the reads that the caller still has to perform.
+    ///
+    /// It follows step 3, so a read that begins after a reply sees that write.
     fn reply(&self, mut frame: OwnFrame, effects: Effects) {
         failpoint!(Answer);
+        debug_assert!(frame.commands.len() <= effects.outcomes.len(), "every caller gets an outcome");
         space::cover_large_frame(&self.shared);
         frame.times.applied = self.shared.clock.monotonic();
         let calls = frame.commands.iter().filter_map(|queued| Some(queued.called.as_ref()?.at));
-        self.shared.slow_writes.record(frame.times, calls);
+        self.shared.reports.slow_writes.record(frame.times, calls);
 
         let mut deferred = effects.deferred.into_iter().peekable();
         for (number, (queued, outcome)) in frame.commands.into_iter().zip(effects.outcomes).enumerate() {
@@ -180,11 +200,12 @@ impl Committer {
         }
     }
 
-    /// Applies a frame that was read from the log. Any member may have written it.
+    /// Steps 2 to 4 for a frame that Raft has committed. Any member may have written it.
     pub(super) fn apply_stored(&mut self, stored: &StoredFrame) -> Result<(), Error> {
         let (frame, commands) = decode(stored)?;
         self.await_watches_before_compaction(&commands);
 
+        // The digest is a hash over all frames so far. It shows whether the frame's writer had the same state.
         let incoming = Incoming {
             header: &frame.header,
             position: stored.position,

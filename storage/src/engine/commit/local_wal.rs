@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::engine::commit::Committer;
 use crate::engine::commit::frames::refuse;
-use crate::engine::commit::planner::OwnFrame;
+use crate::engine::commit::own_frame::OwnFrame;
 use crate::engine::commit::value_spans::FrameValues;
 use crate::model::error::Error;
 use crate::model::types::Position;

@@ -38,6 +38,7 @@ mod frame_time;
 mod frames;
 mod kept_values;
 mod local_wal;
+mod own_frame;
 pub(crate) mod planner;
 mod preread;
 mod shared_log;

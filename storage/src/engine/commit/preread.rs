@@ -4,14 +4,11 @@
 //! start that replays the frame. So a write to such a row is refused here, alone, and a lease with such a key does not
 //! expire. `apply` gets the versions that were found, so a put still costs one lookup in the database file.
 
-use std::sync::{Arc, Weak};
-
 use bytes::Bytes;
 
-use crate::db::DbReader;
 use crate::engine::commit::Committer;
 use crate::engine::commit::frames::refuse;
-use crate::engine::commit::planner::OwnFrame;
+use crate::engine::commit::own_frame::{OwnFrame, Preread};
 use crate::engine::queue::Queued;
 use crate::model::error::Error;
 use crate::model::permit::ToTheEnd;
@@ -27,23 +24,6 @@ use crate::mvcc::read::{FoundVersion, PrereadVersions, Sources};
 const KNOWN_MAX: usize = 16_384;
 /// The keys that a range reads at a time. Few, because a key can be as large as a request.
 const RANGE_STEP: usize = 64;
-
-/// The versions in the database file of the keys of one frame.
-#[derive(Debug, Default)]
-pub(super) struct Preread {
-    db: Weak<DbReader>,
-    known: Option<Arc<PrereadVersions>>,
-}
-
-impl Preread {
-    /// Adds the versions, unless a flush has outdated them.
-    pub(super) fn add_to(&self, sources: Sources) -> Sources {
-        if self.db.as_ptr() != Arc::as_ptr(&sources.db) {
-            return sources;
-        }
-        Sources { known: self.known.clone(), ..sources }
-    }
-}
 
 impl Committer {
     /// Refuses the frame's commands that would meet corruption, and sets such expiries aside. Errors: `Io`; `Corrupt`
@@ -87,7 +67,7 @@ impl Committer {
 
         let known = reader.known;
         if !known.is_empty() {
-            frame.preread = Preread { db: Arc::downgrade(&sources.db), known: Some(Arc::new(known)) };
+            frame.preread = Preread::new(&sources.db, known);
         }
         Ok(())
     }

@@ -61,7 +61,6 @@ impl Store for StoreView<'_> {
                 standing: agreement.colleagues.standing(),
                 broken_links: agreement.colleagues.broken_links(),
             },
-            takes_several_frames: agreement.colleagues.takes_several_frames(),
             has_committed_frame: self.committed.is_some(),
         });
         let next_expiry = if shared.keeps_time() { shared.lease_clock.next_deadline() } else { None };

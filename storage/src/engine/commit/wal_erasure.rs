@@ -6,7 +6,7 @@ use crate::model::types::Position;
 impl Committer {
     /// Answers the requests to erase the WAL. If the WAL has failed, the next trim ends the keyspace.
     pub(super) fn erase_wal(&mut self) {
-        while let Some(request) = self.shared.erasures.take_first() {
+        while let Some(request) = self.shared.requests.erasures.take_first() {
             let is_erased = self.wal.erase(request.wanted, self.state.applied.digest);
             // The segment that was written to may be flushed already.
             self.trimmed = Position(0);

@@ -45,7 +45,7 @@ impl Backlog {
     }
 
     /// Why compressed values are left although compression is off. A defragmentation must fail then: its caller relies
-    /// on a file that an earlier release opens. Values that could not be compressed are no obstacle.
+    /// on a file without them. Values that could not be compressed are no obstacle.
     pub(super) fn take_obstacle(&mut self, head: &Published) -> Option<Error> {
         self.failure.take().filter(|_| !head.sources.db.compression().is_on)
     }

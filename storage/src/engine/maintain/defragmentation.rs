@@ -60,7 +60,7 @@ impl DefragmentationRun {
         self.running.is_none()
             && head.sources.frozen.is_none()
             && !head.retention.sweep_is_due()
-            && shared.defragmentations.any(|target| *target <= flushed)
+            && shared.requests.defragmentations.any(|target| *target <= flushed)
     }
 
     /// True if the database file should be defragmented without a request: a later defragmentation might lack the
@@ -108,7 +108,7 @@ impl DefragmentationRun {
     /// Remembers the size that a waiting request will report as the old one.
     pub(crate) fn record_size(&mut self, shared: &Shared) {
         let bytes = self.bytes_asked.unwrap_or_else(|| shared.db().size_bytes());
-        self.bytes_asked = (!shared.defragmentations.is_empty()).then_some(bytes);
+        self.bytes_asked = (!shared.requests.defragmentations.is_empty()).then_some(bytes);
     }
 
     /// Begins a copy, unless `obstacle` kept values compressed. On failure, all defragmentation requests get the error.
@@ -122,7 +122,7 @@ impl DefragmentationRun {
             }
             Err(error) => {
                 self.failed_with = Some(spare_bytes(&shared.published()));
-                shared.defragmentations.answer_all(&Err(error));
+                shared.requests.defragmentations.answer_all(&Err(error));
             }
         }
     }
@@ -147,7 +147,7 @@ impl DefragmentationRun {
         if let Some(running) = self.running.take() {
             running.defragmentation.abandon();
             self.failed_with = Some(spare_bytes(&shared.published()));
-            shared.defragmentations.answer_all(&Err(error));
+            shared.requests.defragmentations.answer_all(&Err(error));
         }
     }
 
@@ -168,17 +168,17 @@ impl DefragmentationRun {
             Ok(Ok(shrunk)) => {
                 self.failed_with = None;
                 self.old = Some(old);
-                if shared.defragmentations.is_empty() {
-                    *lock(&shared.unasked_defragmentation) =
+                if shared.requests.defragmentations.is_empty() {
+                    *lock(&shared.reports.unasked_defragmentation) =
                         Some((shrunk, shared.clock.monotonic().saturating_sub(begun)));
                 }
-                shared.defragmentations.answer_all(&Ok(shrunk));
+                shared.requests.defragmentations.answer_all(&Ok(shrunk));
                 Ok(())
             }
             Ok(Err(fatal)) => Err(fatal),
             Err(error) => {
                 self.failed_with = Some(spare_bytes(&shared.published()));
-                shared.defragmentations.answer_all(&Err(error));
+                shared.requests.defragmentations.answer_all(&Err(error));
                 Ok(())
             }
         }
@@ -204,7 +204,7 @@ impl DefragmentationRun {
         if let Some(running) = self.running.take() {
             running.defragmentation.abandon();
         }
-        shared.defragmentations.answer_all(&Err(Error::NoRoomToShrink { needed, free }));
+        shared.requests.defragmentations.answer_all(&Err(Error::NoRoomToShrink { needed, free }));
     }
 }
 

@@ -214,7 +214,8 @@ impl Maintenance<'_> {
         let next = self.shared.wait_for_db_at_most(timeout, |head| self.next(head, old_db_is_gone, ended));
         Pacer::set_awaited(self.shared.published().disk.puts_lack_space());
         Pacer::set_brisk(
-            !self.shared.defragmentations.is_empty() || self.shared.sweep_waiters.load(Ordering::Relaxed) > 0,
+            !self.shared.requests.defragmentations.is_empty()
+                || self.shared.requests.sweep_waiters.load(Ordering::Relaxed) > 0,
         );
         Ok(next)
     }
@@ -226,7 +227,7 @@ impl Maintenance<'_> {
             flush: head.sources.frozen.is_some() && (!self.stuck || head.has_unmeasured_space()),
             urgent_defragmentation: self.defragmentation.comes_first(),
             defragmentation: self.defragmentation.is_running(),
-            scrub: !self.shared.scrubs.is_empty(),
+            scrub: !self.shared.requests.scrubs.is_empty(),
             policy: head.retention.policy_waits(),
             compression: head.compression_asked.is_some(),
             measurement: head.disk.waits().measurements_done < head.disk.waits().measurements_asked,
@@ -257,7 +258,7 @@ impl Maintenance<'_> {
     /// Whether a flush copies large values into the database file, or leaves them in their WAL segment, as a value
     /// file.
     fn large_values(&self) -> LargeValues {
-        let defragments = self.defragmentation.is_running() || !self.shared.defragmentations.is_empty();
+        let defragments = self.defragmentation.is_running() || !self.shared.requests.defragmentations.is_empty();
         if !defragments && value_files::may_leave_values(self.shared, &self.shared.published()) {
             LargeValues::Leave
         } else {

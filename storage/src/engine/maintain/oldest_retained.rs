@@ -111,7 +111,7 @@ fn drop_demanded(shared: &Shared, demand: Demand) -> Result<(), Error> {
 
     let kept_size = shared.db().kept_size();
     let before = kept_size.bytes();
-    let (range, step_bytes) = kept_size.busiest(demand, kept.busy_gaps());
+    let (range, step_bytes) = kept_size.busiest(demand, kept.evicted_gaps());
     let begins = kept.begins_of(&range, demand.versions);
     let (target, _) = reader.revision_that_frees(step_bytes, &range, demand.versions, begins, upto)?;
     let below = if demand.versions == OldVersions::Deleted && range == KeyRange::all() {
@@ -122,7 +122,7 @@ fn drop_demanded(shared: &Shared, demand: Demand) -> Result<(), Error> {
     } else {
         // An open reader would keep each of the following commits from reusing the pages of the one before.
         drop(reader);
-        widen_gap(shared, &range, demand.versions, target)?
+        evict(shared, &range, demand.versions, target)?
     };
 
     let counted = count(shared)?;
@@ -138,17 +138,17 @@ fn drop_demanded(shared: &Shared, demand: Demand) -> Result<(), Error> {
     Ok(())
 }
 
-/// Drops a range's oldest kept versions, up to `target` at most. Returns the revision at which its kept history now
+/// Evicts a range's oldest kept versions, up to `target` at most. Returns the revision at which its kept history now
 /// begins.
 ///
 /// If space is short, this takes several small commits. They share one target, because choosing a target costs more
 /// than a commit. A flush or a stop ends the loop, so either waits for one commit only.
-fn widen_gap(shared: &Shared, range: &KeyRange, versions: OldVersions, target: Revision) -> Result<Revision, Error> {
+fn evict(shared: &Shared, range: &KeyRange, versions: OldVersions, target: Revision) -> Result<Revision, Error> {
     let db = shared.db();
     let mut rows_left = small!(STEP_ROWS, 2);
     let mut rows = commit_space::reserve_sweep(shared, rows_left)?;
     loop {
-        let begins = db.widen_busy_gap(range, versions, target, rows)?;
+        let begins = db.evict(range, versions, target, rows)?;
         publish(shared, &db)?;
 
         rows_left -= rows;

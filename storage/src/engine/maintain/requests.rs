@@ -1,12 +1,28 @@
-//! Requests to the maintenance thread.
+//! Requests for maintenance, which wait until a thread of the keyspace has time for them.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
+use std::sync::atomic::AtomicUsize;
 
 use tokio::sync::oneshot;
 
 use crate::locks::lock;
 use crate::model::error::Error;
+use crate::model::reply::{ScrubStep, Shrunk};
+use crate::model::types::Position;
+
+/// The maintenance that callers are waiting for.
+#[derive(Debug, Default)]
+pub(crate) struct MaintenanceRequests {
+    /// To defragment the database file. Each names the position that the file must have reached first.
+    pub(crate) defragmentations: Requests<Position, Shrunk>,
+    /// For a step of a scrub, each with the bytes to read at most.
+    pub(crate) scrubs: Requests<usize, ScrubStep>,
+    /// For a step of `Wal::erase`. The committer serves these, and the maintenance thread all others.
+    pub(crate) erasures: Requests<Position, bool>,
+    /// The number of callers that wait for the sweep.
+    pub(crate) sweep_waiters: AtomicUsize,
+}
 
 /// A request for `T`, and where its answer goes.
 #[derive(Debug)]

@@ -54,7 +54,7 @@ impl ScrubRun {
 
     /// Serves the oldest request. Errors, final: `Corrupt` and `Io` of the database file.
     pub(crate) fn step(&mut self, shared: &Shared) -> Result<(), Error> {
-        let Some(request) = shared.scrubs.take_first() else { return Ok(()) };
+        let Some(request) = shared.requests.scrubs.take_first() else { return Ok(()) };
         let bytes_max = request.wanted;
         let done = if self.at_wal { Ok(self.wal_step(shared, bytes_max)) } else { self.db_step(shared, bytes_max) };
         let fatal = done.as_ref().err().cloned();

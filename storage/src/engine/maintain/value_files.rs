@@ -74,8 +74,7 @@ impl Relocator {
     }
 }
 
-/// True if the volume has ample space, and relocation keeps up. A member also needs compression to be on: turning that
-/// off must lead back to a format that 0.2.0 opens.
+/// True if the volume has ample space, and relocation keeps up. A member also needs compression to be on.
 pub(super) fn may_leave_values(shared: &Shared, head: &Published) -> bool {
     let files = head.sources.db.used_files();
     let keeps_up = files.file_bytes() <= (2 * files.value_bytes()).saturating_add(head.disk.limits().wal);

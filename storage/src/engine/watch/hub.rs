@@ -1,5 +1,12 @@
 //! The hub delivers each published change to the synced watches that match it.
 //!
+//! As in etcd, a watch is *synced* if it has all events so far, and waits for new ones. An *unsynced* watch is still
+//! reading stored changes: it started in the past, or its client was slow. A *stream* is the watches of one client,
+//! and its `Mailbox` has their bounded queue of events. The hub never waits for a client, so none can delay another.
+//!
+//! The hub is handed no events. It works in *steps*: each takes a view of the store, as any read does, and reads the
+//! changes that follow the last step. So a watch sees only published revisions, which are durable.
+//!
 //! Two revisions keep the order. The hub's `reached` says that every event up to it is queued for the synced watches. A
 //! watch's `next` says that the watch takes no event below it.
 //!
@@ -15,7 +22,9 @@
 //! A compaction waits until the hub has reached its revision (`keyspace/compaction.rs`), so it cancels no synced watch.
 //! `skip_to` is only the safeguard behind that rule.
 //!
-//! The hub's thread runs `run`. For a small step, a server's committer calls `deliver_if_small` instead of waking it.
+//! The hub's thread runs `run`. For a small step, the thread that applies the writes (the *committer*) calls
+//! `deliver_if_small` instead of waking it.
+//!
 //! Locks are taken in this order: `viewing`, `inner`, a mailbox.
 
 use std::collections::{BTreeMap, HashMap};
@@ -61,6 +70,7 @@ pub(crate) struct Hub {
 pub(super) struct HubInner {
     /// Every event up to this revision is queued for the synced watches.
     pub(super) reached: Revision,
+    /// Finds the watches that match a key.
     pub(super) registry: WatcherRegistry,
     pub(super) streams: HashMap<u64, Arc<Mailbox>>,
     /// The streams that have requested progress, each with the revision that the hub must reach before it answers.
@@ -107,10 +117,12 @@ impl Hub {
 
         let first = RevisionPair { main: from, sub: 0 };
         let mut changes = view.sources.changes_cut(first, view.current, small!(STEP_BYTES, 1), BULK_BYTES)?;
+        // A very large revision, such as the deletion of a big range, gets a step of its own.
         if let Some(bulk) = bulk_revision::split_off(&mut changes) {
             return self.deliver_bulk(&view, bulk);
         }
 
+        // The previous values for `prev_kv` may lie on the disk, so they are read before the hub is locked.
         let cached = self.events_with_previous(&view, &mut changes)?;
         self.deliver_changes(self.lock(), &changes, cached, &view)
     }
@@ -127,6 +139,8 @@ impl Hub {
         if inner.ended {
             return Ok(());
         }
+
+        debug_assert!(changes.iter().all(|change| change.at.main > inner.reached), "no event is delivered twice");
 
         // `changes` is empty only after a restore that raised the revision without a change.
         let last = changes.last().map_or(view.current, |change| change.at.main);
@@ -145,12 +159,14 @@ impl Hub {
         self.advance(&mut inner, reached);
         inner.settle_progress();
 
+        // A woken client may call the hub at once, and would only wait for the lock.
         drop(inner);
         wakes.wake();
     }
 
     /// Sets `reached`, and releases the calls that wait for it.
     fn advance(&self, inner: &mut HubInner, reached: Revision) {
+        debug_assert!(reached >= inner.reached, "going back would deliver events again");
         inner.reached = reached;
         self.deferred.advance(if inner.ended { Revision(i64::MAX) } else { reached });
         self.reached.send_replace((reached, inner.ended));
@@ -168,6 +184,7 @@ impl Hub {
     /// Delivers up to the revision `published` on the committer's thread, if that is cheaper than waking the hub's
     /// thread. Returns false if it is not, or if the hub is busy. The caller must then wake the hub's thread.
     pub(crate) fn deliver_if_small(&self, shared: &Shared, published: Revision) -> bool {
+        // Every write waits for the committer, so the committer must not wait for a lock here.
         let Ok(_no_step_under_way) = self.viewing.try_lock() else { return false };
         let Ok(mut inner) = self.inner.try_lock() else { return false };
         self.forget_closed(&mut inner);
@@ -191,7 +208,8 @@ impl Hub {
 }
 
 impl HubInner {
-    /// Queues one revision's events: one message for each matching watch. Locks each stream once.
+    /// Queues one revision's events: one message for each matching watch, so that a client sees a transaction whole.
+    /// Locks each stream once.
     pub(super) fn deliver_revision(
         &self,
         changes: &[Arc<Change>],
@@ -236,6 +254,7 @@ impl Hub {
         }
     }
 
+    /// Locks the hub, and removes the streams that were dropped meanwhile.
     pub(super) fn lock(&self) -> MutexGuard<'_, HubInner> {
         let mut inner = lock(&self.inner);
         self.forget_closed(&mut inner);
@@ -324,7 +343,8 @@ impl Hub {
     }
 }
 
-// Requests for progress.
+// Requests for progress. An answer promises that the stream has every event up to its revision. So it names
+// `reached`, and not the store's revision, whose events may not be queued yet.
 impl HubInner {
     /// Answers a request for progress now if the hub has reached the store's revision, otherwise once it has.
     pub(super) fn request_progress(&mut self, stream: &Mailbox, current: Revision) {

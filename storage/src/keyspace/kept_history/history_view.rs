@@ -91,7 +91,7 @@ impl ServerHandle<'_> {
             .kept()
             .map_or(OldestRetained::even(head.compacted), |kept| kept.oldest_retained_by_key(head.compacted));
         retained.gaps.extend(head.sources.memtables().flat_map(|memtable| memtable.read().forgotten.clone()));
-        let of_all_keys = retained.gaps.iter().filter(|gap| !gap.is_busy && gap.range == KeyRange::all());
+        let of_all_keys = retained.gaps.iter().filter(|gap| !gap.is_evicted() && gap.range == KeyRange::all());
         retained.of_all_keys =
             of_all_keys.map(|gap| gap.begins).fold(retained.of_all_keys.max(Revision::FIRST), Revision::max);
         retained.gaps.retain(|gap| gap.begins > retained.of_all_keys);
@@ -113,12 +113,12 @@ impl HistoryView {
         self.retained.of_all_keys
     }
 
-    /// The lowest revision at which no key has lost its kept history for being busy.
+    /// The lowest revision at which no key has lost its kept history to an eviction.
     pub fn oldest_retained_of_all(&self) -> Revision {
         self.retained
             .gaps
             .iter()
-            .filter(|gap| gap.is_busy)
+            .filter(|gap| gap.is_evicted())
             .map(|gap| gap.begins)
             .fold(self.oldest_retained(), Revision::max)
     }
@@ -150,11 +150,10 @@ impl HistoryView {
     }
 
     /// The gap of a key among the leases or events of a cluster beside `/registry/`. `gaps` lacks these routine ones.
-    #[doc(hidden)]
     pub fn cluster_gap(&self, key: &[u8]) -> Option<HistoryGap> {
         let skips = &self.retained.clusters;
         let folder = KeyRange::prefix(Key::copy_of(skips.folder_of(key)?).ok()?);
-        (skips.begins > self.oldest_retained()).then(|| HistoryGap::new(folder, skips.begins))
+        (skips.begins > self.oldest_retained()).then(|| HistoryGap::excluded(folder, skips.begins))
     }
 
     /// The gaps that meet a range.

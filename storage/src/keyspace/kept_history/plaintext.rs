@@ -94,13 +94,13 @@ impl PlaintextSearch {
     }
 }
 
-/// The revision below which no key of the folder has any version. A busy gap does not count: it may keep the last
+/// The revision below which no key of the folder has any version. An eviction does not count: it may keep the last
 /// version of a deleted key, and the other members may lack that gap.
 fn wholly_dropped_below(view: &HistoryView, folder: &[u8]) -> Revision {
     let covers =
         |range: &KeyRange| folder.starts_with(range.start.bytes()) && *range == KeyRange::prefix(range.start.clone());
     let all = KeyRange::all();
-    let covering = view.gaps(&all).filter(|gap| !gap.is_busy && covers(&gap.range));
+    let covering = view.gaps(&all).filter(|gap| !gap.is_evicted() && covers(&gap.range));
     covering.map(|gap| gap.begins).fold(view.oldest_retained(), Revision::max)
 }
 

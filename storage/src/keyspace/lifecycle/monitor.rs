@@ -25,7 +25,6 @@ use crate::locks::lock;
 use crate::model::error::Error;
 use crate::model::types::{Position, Revision, WalId};
 use crate::mvcc::apply::command::Command;
-use crate::mvcc::apply::time::TimeCorrection;
 use crate::wal::{DirectoryLoss, EndFile, FrameMark, OpenFiles, SETTLE_INTERVAL, ValueFiles, WalRefusal};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -202,7 +201,7 @@ impl Monitor {
         if self.checks_at_wrong_time > if shared.sequencer.is_shared() { CLOCK_CHECKS } else { 0 } {
             self.checks_at_wrong_time = 0;
             // If the queue is full, a later check tries again.
-            let command = correction.map_or_else(Command::time_tick, TimeCorrection::command);
+            let command = correction.map_or(Command::TimeTick, Command::CorrectTime);
             drop(shared.queue.push(Queued::unanswered(command)?));
         }
         Ok(())

@@ -95,7 +95,7 @@ impl ReplayStep {
     /// Applies the frames in order, and returns their number.
     fn apply(self, shared: &Shared, state: &mut State, bounds: Bounds) -> Result<u64, Error> {
         for frame in &self.frames {
-            flush_between_deletions(shared, state, frame, bounds)?;
+            flush_between_deletions(shared, state, &frame.commands, bounds)?;
 
             let sources = self.sources(shared);
             failpoint!(ReplayFrame, Err);
@@ -146,7 +146,7 @@ fn decoded(wal: &dyn Wal, stored: StoredFrame) -> Result<DecodedFrame, Error> {
 ///
 /// As in normal operation, there are two memtables. So this flushes only if the replay needs a third, which is rare. If
 /// the disk is too full for that flush, the active memtable keeps growing instead: a start must not need disk space.
-fn freeze_active_memtable(shared: &Shared, state: &State) -> Result<(), Error> {
+pub(crate) fn freeze_active_memtable(shared: &Shared, state: &State) -> Result<(), Error> {
     let sources = shared.published().sources.clone();
     if let Some(frozen) = &sources.frozen {
         match maintain::flush_memtable(shared, frozen, Garbage::Drop, LargeValues::Copy) {
@@ -164,12 +164,17 @@ fn freeze_active_memtable(shared: &Shared, state: &State) -> Result<(), Error> {
     Ok(())
 }
 
-/// Flushes before the frame `next` if it deletes many keys, and memory is already over its bounds. Each large deletion
-/// was admitted because it fit into memory alone. Two of them may not fit together.
-fn flush_between_deletions(shared: &Shared, state: &State, next: &DecodedFrame, bounds: Bounds) -> Result<(), Error> {
+/// Flushes before the commands `next` if they delete many keys, and memory is already over its bounds. Each large
+/// deletion was admitted because it fit into memory alone. Two of them may not fit together.
+pub(crate) fn flush_between_deletions(
+    shared: &Shared,
+    state: &State,
+    next: &[Command],
+    bounds: Bounds,
+) -> Result<(), Error> {
     let sources = shared.published().sources.clone();
     let counter = DeletionCounter { sources: &sources, state };
-    if bounds.excess(sources.memtable_weight()) == 0 || counter.frame_fits(&next.commands, bounds.bytes / 2)? {
+    if bounds.excess(sources.memtable_weight()) == 0 || counter.frame_fits(next, bounds.bytes / 2)? {
         return Ok(());
     }
 

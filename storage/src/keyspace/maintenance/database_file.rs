@@ -29,7 +29,7 @@ impl Keyspace {
     /// Errors, with the file unchanged: `NoRoomToShrink`, `ShrinkFailed`, `Stopped`; the error that ended the keyspace.
     pub fn defragment(&self) -> Pending<Shrunk> {
         let shared = &self.inner.shared;
-        let asked = shared.defragmentations.add(shared.published().position);
+        let asked = shared.requests.defragmentations.add(shared.published().position);
         shared.request_flush();
         shared.nudge();
         shared.refuse_maintenance_if_over();

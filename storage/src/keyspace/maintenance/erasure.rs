@@ -84,7 +84,7 @@ impl Keyspace {
         let shared = &self.inner.shared;
         let below = shared.published().position.next();
         let ask = || {
-            let asked = shared.erasures.add(below);
+            let asked = shared.requests.erasures.add(below);
             shared.queue.poke();
             asked
         };

@@ -31,7 +31,7 @@ impl MaintenanceHandle<'_> {
     /// Others: `Stopped`, `CorruptAlarm`, and the error that ended the keyspace before.
     pub fn scrub_step(self, bytes_max: usize) -> Pending<ScrubStep> {
         let shared = &self.0.inner.shared;
-        let asked = shared.scrubs.add(bytes_max);
+        let asked = shared.requests.scrubs.add(bytes_max);
         shared.nudge();
         shared.refuse_maintenance_if_over();
         Pending::new(async move { asked.await.unwrap_or(Err(Error::Stopped)) })
@@ -65,7 +65,7 @@ impl MaintenanceHandle<'_> {
 
     /// The slow writes since the last call, if there were any. A write that never reached the WAL does not count.
     pub fn take_slow_writes(self) -> Option<SlowWrites> {
-        self.0.inner.shared.slow_writes.take()
+        self.0.inner.shared.reports.slow_writes.take()
     }
 }
 

@@ -136,7 +136,7 @@ impl ServerHandle<'_> {
 
     /// The last correction of the kept history's times since the previous call.
     pub fn take_clock_correction(self) -> Option<ClockCorrection> {
-        self.0.inner.shared.published().clock_correction.take()
+        lock(&self.0.inner.shared.reports.clock_correction).take()
     }
 
     /// True while a clock that was behind at a start has time to be corrected.

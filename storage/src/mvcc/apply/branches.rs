@@ -14,7 +14,7 @@ pub(crate) struct Taken<'a>(std::slice::Iter<'a, bool>);
 
 impl Branches {
     /// Records the branch of the next transaction and returns its operations.
-    pub(super) fn take<'t>(&mut self, txn: &'t Txn, succeeded: bool) -> &'t [Op] {
+    pub(crate) fn take<'t>(&mut self, txn: &'t Txn, succeeded: bool) -> &'t [Op] {
         self.0.push(succeeded);
         branch(txn, succeeded)
     }

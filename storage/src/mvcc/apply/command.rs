@@ -2,6 +2,18 @@
 //!
 //! The WAL is logical: a record contains the request, such as a put, and not its result. A replay applies the request
 //! again. A record's payload is the command's fields in bincode, and its kind is one of the numbers in `kind`.
+//!
+//! Five commands share the kind `LEASE_EXPIRE`, whose payload is a lease id and a number. No lease has the id 0, and no
+//! WAL position or Raft term has one of the three highest bits. No other file knows this encoding:
+//!
+//! | lease id | number | command |
+//! |---|---|---|
+//! | not 0 | a position | `LeaseExpire` |
+//! | not 0 | bit 63, and a position | `LeaseBeginExpiry` |
+//! | 0 | a term | `LeaseCheckpoint` |
+//! | 0 | 0 | `TimeTick` |
+//! | 0 | bit 61 | `CorrectTime`, with a doubt |
+//! | 0 | bit 62, and a time | `CorrectTime`, with a set-back |
 
 use std::io::{self, Write};
 
@@ -14,6 +26,7 @@ use crate::model::error::Error;
 use crate::model::request::{AlarmKind, DeleteRange, KeyRange, Op, Put, PutValue, Txn};
 use crate::model::types::{LeaseId, MemberId, Position};
 use crate::mvcc::apply::branches::Branches;
+use crate::mvcc::apply::time::TimeCorrection;
 use crate::mvcc::apply::value_span::{TxnOperation, ValueSpan};
 use crate::wal::frame::{LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
 
@@ -43,6 +56,17 @@ pub(crate) enum Command {
     LeaseRenew(LeaseId),
     /// Expires a lease, but only if its last grant or logged renewal is still the one at this position.
     LeaseExpire(LeaseId, Position),
+    /// Marks a lease as expiring, on the same condition. Its keys are too many for one revision, so later commands
+    /// delete them in stages.
+    LeaseBeginExpiry(LeaseId, Position),
+    /// A checkpoint of the leases' remaining times, by the leader of this term. It changes no stored state.
+    LeaseCheckpoint {
+        term: u64,
+    },
+    /// Changes nothing. Its frame records the time.
+    TimeTick,
+    /// Says that the writer's clock is behind the store's time; see `time.rs`.
+    CorrectTime(TimeCorrection),
     /// An alarm, raised or cleared by an operator.
     SetAlarm(MemberId, AlarmKind, bool),
     /// NOSPACE, raised or cleared by the store itself. Does not affect an alarm that an operator raised.
@@ -73,6 +97,12 @@ mod kind {
     pub(super) const BUMP: u8 = 16;
 }
 
+// What tells the commands of the kind `LEASE_EXPIRE` apart. The table at the top of this file explains them.
+const NO_LEASE: LeaseId = LeaseId(0);
+const BEGINS_EXPIRY: u64 = 1 << 63;
+const SETS_BACK: u64 = 1 << 62;
+const DOUBTS: u64 = 1 << 61;
+
 /// The variant numbers of `Op::Put` and `Op::Txn`. `write_txn` writes them by hand, so they must match the derived
 /// decoder.
 const OP_PUT: u32 = 1;
@@ -102,7 +132,11 @@ impl Command {
             Command::LeaseGrant(..) => kind::LEASE_GRANT,
             Command::LeaseRevoke(_) => kind::LEASE_REVOKE,
             Command::LeaseRenew(_) => kind::LEASE_RENEW,
-            Command::LeaseExpire(..) => kind::LEASE_EXPIRE,
+            Command::LeaseExpire(..)
+            | Command::LeaseBeginExpiry(..)
+            | Command::LeaseCheckpoint { .. }
+            | Command::TimeTick
+            | Command::CorrectTime(_) => kind::LEASE_EXPIRE,
             Command::SetAlarm(..) => kind::SET_ALARM,
             Command::OutOfSpace(..) => kind::OUT_OF_SPACE,
             Command::ChangeAccess(_) => kind::CHANGE_ACCESS,
@@ -150,7 +184,12 @@ impl Command {
             Command::LeaseGrant(id, ttl) => encode(&(id, ttl), out),
             Command::LeaseRevoke(id) => encode(id, out),
             Command::LeaseRenew(id) => encode(id, out),
-            Command::LeaseExpire(id, mark) => encode(&(id, mark), out),
+            Command::LeaseExpire(id, renewed_at) => encode(&(id, renewed_at.0), out),
+            Command::LeaseBeginExpiry(id, renewed_at) => encode(&(id, BEGINS_EXPIRY | renewed_at.0), out),
+            Command::LeaseCheckpoint { term } => encode(&(NO_LEASE, term), out),
+            Command::TimeTick => encode(&(NO_LEASE, 0_u64), out),
+            Command::CorrectTime(TimeCorrection::Doubt) => encode(&(NO_LEASE, DOUBTS), out),
+            Command::CorrectTime(TimeCorrection::SetBack { from_ms }) => encode(&(NO_LEASE, SETS_BACK | from_ms), out),
             Command::SetAlarm(member, alarm, raised) => encode(&(member, alarm, raised), out),
             Command::OutOfSpace(member, raised) => encode(&(member, raised), out),
             Command::ChangeAccess(change) => encode(change, out),
@@ -175,7 +214,7 @@ impl Command {
             kind::LEASE_GRANT => from_bytes(kind, payload).map(|(id, ttl)| Command::LeaseGrant(id, ttl))?,
             kind::LEASE_REVOKE => Command::LeaseRevoke(from_bytes(kind, payload)?),
             kind::LEASE_RENEW => Command::LeaseRenew(from_bytes(kind, payload)?),
-            kind::LEASE_EXPIRE => from_bytes(kind, payload).map(|(id, mark)| Command::LeaseExpire(id, mark))?,
+            kind::LEASE_EXPIRE => from_bytes(kind, payload).map(|(id, number)| of_lease_expire_kind(id, number))?,
             kind::SET_ALARM => {
                 from_bytes(kind, payload).map(|(member, alarm, raised)| Command::SetAlarm(member, alarm, raised))?
             }
@@ -215,8 +254,21 @@ impl Command {
     }
 }
 
+/// The command that a record of the kind `LEASE_EXPIRE` stands for.
+fn of_lease_expire_kind(id: LeaseId, number: u64) -> Command {
+    match (id, number) {
+        (NO_LEASE, 0) => Command::TimeTick,
+        (NO_LEASE, DOUBTS) => Command::CorrectTime(TimeCorrection::Doubt),
+        (NO_LEASE, _) if number & SETS_BACK != 0 => {
+            Command::CorrectTime(TimeCorrection::SetBack { from_ms: number ^ SETS_BACK })
+        }
+        (NO_LEASE, term) => Command::LeaseCheckpoint { term },
+        _ if number & BEGINS_EXPIRY != 0 => Command::LeaseBeginExpiry(id, Position(number ^ BEGINS_EXPIRY)),
+        _ => Command::LeaseExpire(id, Position(number)),
+    }
+}
+
 /// A bump raises the revision to a multiple of this. So a backup can tell the skipped revisions from lost ones.
-#[doc(hidden)]
 pub const BUMP_UNIT: i64 = 1_000_000;
 
 /// The largest command, in bytes: it fits a frame of its own. A request takes about its own size in the WAL.
@@ -383,6 +435,25 @@ mod tests {
             kinds.push(command.kind());
         }
         assert_eq!(kinds, (1..=16).collect::<Vec<u8>>());
+    }
+
+    #[test]
+    fn the_commands_that_share_the_kind_of_an_expiry_keep_their_bytes() {
+        let set_back = TimeCorrection::SetBack { from_ms: 5 };
+        let pinned: [(Command, &[u8]); 6] = [
+            (Command::LeaseExpire(LeaseId(7), Position(5)), &[14, 5]),
+            (Command::LeaseBeginExpiry(LeaseId(7), Position(5)), &[14, 253, 5, 0, 0, 0, 0, 0, 0, 0x80]),
+            (Command::LeaseCheckpoint { term: 5 }, &[0, 5]),
+            (Command::TimeTick, &[0, 0]),
+            (Command::CorrectTime(TimeCorrection::Doubt), &[0, 253, 0, 0, 0, 0, 0, 0, 0, 0x20]),
+            (Command::CorrectTime(set_back), &[0, 253, 5, 0, 0, 0, 0, 0, 0, 0x40]),
+        ];
+        for (command, bytes) in pinned {
+            let mut written = Vec::new();
+            command.write(&mut written, usize::MAX);
+            assert_eq!((command.kind(), written.as_slice()), (8, bytes), "{command:?}");
+            assert_eq!(Command::decode(8, &written.into()).unwrap(), command);
+        }
     }
 
     #[test]

@@ -10,7 +10,6 @@ use crate::model::request::{DeleteRange, KeyRange, Op, RangeEnd};
 use crate::model::types::{LeaseId, Position, RevisionPair};
 use crate::mvcc::apply::State;
 use crate::mvcc::apply::command::Command;
-use crate::mvcc::apply::lease::CHECKPOINT;
 use crate::mvcc::apply::write::DELETION_STEP;
 use crate::mvcc::read::Sources;
 use crate::mvcc::read::range::RangeReader;
@@ -38,11 +37,10 @@ struct Count {
 }
 
 impl Command {
-    /// True if the command may delete keys that it does not name.
+    /// True if the command may delete keys that it does not name, or begins an expiry that does.
     pub(crate) fn deletes_many(&self) -> bool {
         match self.action() {
-            Command::LeaseRevoke(_) => true,
-            Command::LeaseExpire(lease, _) => *lease != CHECKPOINT,
+            Command::LeaseRevoke(_) | Command::LeaseExpire(..) | Command::LeaseBeginExpiry(..) => true,
             _ => !self.range_deletions().is_empty(),
         }
     }

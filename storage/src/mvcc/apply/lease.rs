@@ -3,43 +3,15 @@
 //! **A revocation or an expiry deletes all keys of the lease at one new revision.** A lease without keys takes no
 //! revision. `engine/lease_clock.rs` decides when a lease is due. The expiry then passes the WAL as a command that
 //! names the lease's last grant or renewal, by its WAL position. If the lease was renewed since, the expiry is void.
-//!
-//! Some rarer commands share the form of `LeaseExpire`, so that older releases apply them as no-ops:
-//!
-//! | lease | position | means |
-//! |---|---|---|
-//! | any | has the bit `BEGINS_EXPIRY` | the lease has too many keys for one revision, and begins to expire in stages |
-//! | 0 | the leader's term | a checkpoint of the leases' remaining times |
-//! | 0 | 0 | only the frame's time is recorded |
-//! | 0 | has a bit of `time.rs` | the writer's clock is behind the store's time |
 
 use crate::memtable::rows::LeaseRow;
 use crate::model::error::Error;
 use crate::model::reply::LeaseGrantReply;
 use crate::model::request::LEASE_TTL_MAX_SECONDS;
 use crate::model::types::{LeaseId, Position};
-use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::write::RequestWriter;
 use crate::mvcc::apply::{LeaseEvent, Outcome, Reply, State};
 use crate::mvcc::read::Sources;
-
-/// Lease 0 never exists. `LeaseExpire(CHECKPOINT, term)` encodes a checkpoint, and changes no stored state.
-pub(crate) const CHECKPOINT: LeaseId = LeaseId(0);
-
-/// Set in the position of `LeaseExpire` to flag the lease as expiring, without deleting keys. No real position has it.
-const BEGINS_EXPIRY: u64 = 1 << 63;
-
-impl Command {
-    /// Changes nothing but the time of the last frame. No lease has its id.
-    pub(crate) fn time_tick() -> Command {
-        Command::LeaseExpire(LeaseId(0), Position(0))
-    }
-
-    /// Marks a lease as expiring, unless it was renewed after `renewed_at`. Release 0.5.0 applies this as a no-op.
-    pub(crate) fn begin_expiry(id: LeaseId, renewed_at: Position) -> Command {
-        Command::LeaseExpire(id, Position(renewed_at.0 | BEGINS_EXPIRY))
-    }
-}
 
 impl State {
     pub(super) fn lease_grant(
@@ -88,7 +60,7 @@ impl State {
 
     /// Renews a lease. A missing lease is not an error; the reply says whether it was found.
     ///
-    /// An expiring lease counts as missing. Its renewal is still recorded, as on a member that does not know that flag.
+    /// An expiring lease counts as missing. Its renewal is still recorded, so that all members keep one state.
     pub(super) fn lease_renew(&mut self, sources: &Sources, id: LeaseId, events: &mut Vec<LeaseEvent>) -> Reply {
         let now = self.applied.time_ms;
         let Some(row) = self.leases.get(&id).copied() else {
@@ -111,7 +83,7 @@ impl State {
         events.push(LeaseEvent::TermBegun);
     }
 
-    /// Revokes a lease, unless it was renewed after `renewed_at`. The table above lists the command's rarer meanings.
+    /// Revokes a lease, unless it was renewed after `renewed_at`.
     pub(super) fn lease_expire(
         &mut self,
         sources: &Sources,
@@ -119,26 +91,43 @@ impl State {
         renewed_at: Position,
         events: &mut Vec<LeaseEvent>,
     ) -> Outcome {
-        match self.leases.get(&id) {
-            Some(row) if row.renewed_at == renewed_at => self.lease_revoke(sources, id, events),
-            Some(row) if row.renewed_at.0 | BEGINS_EXPIRY == renewed_at.0 => {
-                self.store(sources, id, LeaseRow { is_expiring: true, ..*row });
-                events.push(LeaseEvent::Expiring(id));
-                Ok(Reply::Done(self.applied.revision, false))
-            }
-            Some(_) => {
-                events.push(LeaseEvent::ExpiryIgnored(id));
-                Ok(Reply::Done(self.applied.revision, false))
-            }
-            None => {
-                // A single node has no term, and logs its time in the same way.
-                let is_checkpoint = id == CHECKPOINT && renewed_at.0 > 0 && renewed_at.0 == self.term();
-                if is_checkpoint {
-                    events.push(LeaseEvent::Checkpoint);
-                }
-                Ok(Reply::Done(self.applied.revision, false))
-            }
+        match self.due_lease(id, renewed_at, events) {
+            Some(_) => self.lease_revoke(sources, id, events),
+            None => Ok(Reply::Done(self.applied.revision, false)),
         }
+    }
+
+    /// Marks a lease as expiring, unless it was renewed after `renewed_at`. Deletes no key.
+    pub(super) fn lease_begin_expiry(
+        &mut self,
+        sources: &Sources,
+        id: LeaseId,
+        renewed_at: Position,
+        events: &mut Vec<LeaseEvent>,
+    ) -> Reply {
+        if let Some(row) = self.due_lease(id, renewed_at, events) {
+            self.store(sources, id, LeaseRow { is_expiring: true, ..row });
+            events.push(LeaseEvent::Expiring(id));
+        }
+        Reply::Done(self.applied.revision, false)
+    }
+
+    /// The lease that an expiry names. `None` if it is gone, or was renewed after `renewed_at`.
+    fn due_lease(&self, id: LeaseId, renewed_at: Position, events: &mut Vec<LeaseEvent>) -> Option<LeaseRow> {
+        let row = *self.leases.get(&id)?;
+        if row.renewed_at != renewed_at {
+            events.push(LeaseEvent::ExpiryIgnored(id));
+            return None;
+        }
+        Some(row)
+    }
+
+    /// Reports a checkpoint to the lease clock, unless its leader has been replaced since it proposed it.
+    pub(super) fn lease_checkpoint(&self, term: u64, events: &mut Vec<LeaseEvent>) -> Reply {
+        if term > 0 && term == self.term() {
+            events.push(LeaseEvent::Checkpoint);
+        }
+        Reply::Done(self.applied.revision, false)
     }
 
     /// Restarts all leases for a new process. Each keeps the time it had left at the previous process's last frame, so

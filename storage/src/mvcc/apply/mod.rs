@@ -139,51 +139,78 @@ impl State {
     /// Applies the next frame of the WAL. Its changes go into the active memtable, above the published revision, so no
     /// reader sees them yet.
     pub(crate) fn apply(&mut self, sources: &Sources, frame: &Incoming<'_>) -> Result<Effects, Error> {
-        self.check_continuity(frame)?;
-        self.begin_frame(sources, frame);
-
         let mut effects = Effects::default();
-        if self.admit(sources, frame)? {
-            if frame.header.member == TERM_WRITER {
-                self.renew_all_leases(sources, &mut effects.leases);
+        if self.begin_frame(sources, frame, &mut effects)? {
+            let branches_are_valid = self.is_state_of_writer(frame.header);
+            for command in frame.commands {
+                self.apply_command(sources, command, branches_are_valid, &mut effects)?;
             }
-            effects.clock = self.take_time(sources, frame)?;
-            self.apply_commands(sources, frame, &mut effects)?;
         }
 
-        self.applied.position = frame.position;
-        self.applied.digest = frame.digest;
+        self.end_frame(frame);
         Ok(effects)
     }
 
-    /// Applies the commands of a frame in order, and adds one outcome for each to `effects`.
-    fn apply_commands(&mut self, sources: &Sources, frame: &Incoming<'_>, effects: &mut Effects) -> Result<(), Error> {
-        // The logged branches of transactions are valid only in the state in which the writer chose them.
-        let branches_are_valid =
-            frame.header.applied == self.applied.position && frame.header.applied_digest == self.applied.digest;
+    /// The first step of `apply`: checks the frame, and takes its time. Returns false if its commands must be skipped.
+    pub(crate) fn begin_frame(
+        &mut self,
+        sources: &Sources,
+        frame: &Incoming<'_>,
+        effects: &mut Effects,
+    ) -> Result<bool, Error> {
+        self.check_continuity(frame)?;
+        self.announce_frame(sources, frame);
+        if !self.admit(sources, frame)? {
+            return Ok(false);
+        }
 
-        for (index, command) in frame.commands.iter().enumerate() {
-            failpoint!(ApplyCommand, Err);
-            let revision_before = self.applied.revision;
-            let mut reads = Vec::new();
-            let outcome = self.command(sources, command, branches_are_valid, &mut effects.leases, &mut reads);
-            if let Err(error) = &outcome
-                && error.is_final()
-            {
-                return Err(error.clone());
-            }
+        if frame.header.member == TERM_WRITER {
+            self.renew_all_leases(sources, &mut effects.leases);
+        }
+        effects.clock = self.take_time(sources, frame)?;
+        Ok(true)
+    }
 
-            if outcome.is_ok()
-                && let Some(deferred) = DeferredReads::new(sources, reads)
-            {
-                effects.deferred.push((index, deferred));
-            }
-            effects.outcomes.push(outcome);
-            if self.applied.revision > revision_before {
-                self.mark(sources);
-            }
+    /// True if no other frame came between the planning of this frame and now. Only then are the branches valid that
+    /// the writer has logged for its transactions.
+    pub(crate) fn is_state_of_writer(&self, header: &FrameHeader) -> bool {
+        header.applied == self.applied.position && header.applied_digest == self.applied.digest
+    }
+
+    /// The second step of `apply`, once for each command in order: applies it, and adds its outcome to `effects`.
+    pub(crate) fn apply_command(
+        &mut self,
+        sources: &Sources,
+        command: &Command,
+        branches_are_valid: bool,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        failpoint!(ApplyCommand, Err);
+        let revision_before = self.applied.revision;
+        let mut reads = Vec::new();
+        let outcome = self.command(sources, command, branches_are_valid, &mut effects.leases, &mut reads);
+        if let Err(error) = &outcome
+            && error.is_final()
+        {
+            return Err(error.clone());
+        }
+
+        if outcome.is_ok()
+            && let Some(deferred) = DeferredReads::new(sources, reads)
+        {
+            effects.deferred.push((effects.outcomes.len(), deferred));
+        }
+        effects.outcomes.push(outcome);
+        if self.applied.revision > revision_before {
+            self.mark(sources);
         }
         Ok(())
+    }
+
+    /// The last step of `apply`: records that the state includes the frame.
+    pub(crate) fn end_frame(&mut self, frame: &Incoming<'_>) {
+        self.applied.position = frame.position;
+        self.applied.digest = frame.digest;
     }
 
     /// Applies one command. Adds its changes to leases to `lease_events`, and its deferred reads to `reads`.
@@ -219,7 +246,13 @@ impl State {
             Command::LeaseGrant(id, ttl) => self.lease_grant(sources, *id, *ttl, lease_events),
             Command::LeaseRevoke(id) => self.lease_revoke(sources, *id, lease_events),
             Command::LeaseRenew(id) => Ok(self.lease_renew(sources, *id, lease_events)),
-            Command::LeaseExpire(id, mark) => self.lease_expire(sources, *id, *mark, lease_events),
+            Command::LeaseExpire(id, renewed_at) => self.lease_expire(sources, *id, *renewed_at, lease_events),
+            Command::LeaseBeginExpiry(id, renewed_at) => {
+                Ok(self.lease_begin_expiry(sources, *id, *renewed_at, lease_events))
+            }
+            Command::LeaseCheckpoint { term } => Ok(self.lease_checkpoint(*term, lease_events)),
+            // `take_time` has acted on these before the frame's first command.
+            Command::TimeTick | Command::CorrectTime(_) => Ok(Reply::Done(self.applied.revision, false)),
             Command::SetAlarm(member, kind, raised) => Ok(self.set_alarm(sources, *member, *kind, *raised)),
             Command::OutOfSpace(member, raised) => {
                 let was_raised = self.set_alarm_row(sources, (*member, AlarmRow::NoSpace), *raised);
@@ -250,14 +283,14 @@ impl State {
         }
         let begins = self.applied.compacted;
         if !range.is_empty() {
-            sources.active.write().forgotten.push(HistoryGap::new(range.clone(), begins));
+            sources.active.write().forgotten.push(HistoryGap::excluded(range.clone(), begins));
         }
         Ok(Reply::Done(begins, compacts))
     }
 
     /// Tells the active memtable that a frame begins: a partial flush may end here, and the frame takes space in the
     /// WAL.
-    fn begin_frame(&self, sources: &Sources, frame: &Incoming<'_>) {
+    fn announce_frame(&self, sources: &Sources, frame: &Incoming<'_>) {
         let mut active = sources.active.write();
         active.record_cut(self.applied);
         active.log_bytes += frame.len.next_multiple_of(WAL_SECTOR);
@@ -296,8 +329,8 @@ impl State {
     /// Returns true if the frame is the next one of its writer, and records its number. Returns false for a frame to
     /// skip: a duplicate, or a frame of a superseded writer.
     ///
-    /// A gap in a writer's numbers is an error on a single node. On a shared log the frame is skipped: an earlier frame
-    /// was lost, or the writer has diverged.
+    /// A missing number is an error on a single node. On a shared log the frame is skipped: an earlier frame was lost,
+    /// or the writer has diverged.
     fn admit(&mut self, sources: &Sources, frame: &Incoming<'_>) -> Result<bool, Error> {
         let header = frame.header;
         if self.closer_of(header).is_some() {
@@ -324,9 +357,9 @@ impl State {
         Ok(true)
     }
 
-    /// CORRUPT refuses all commands but changes of alarms and RBAC, and the renewal and expiry of leases. NOSPACE
-    /// refuses the commands that add data.
-    fn check_alarms(&self, command: &Command) -> Result<(), Error> {
+    /// CORRUPT refuses all commands but those about alarms, RBAC, the time, and the renewal and expiry of leases.
+    /// NOSPACE refuses the commands that add data.
+    pub(crate) fn check_alarms(&self, command: &Command) -> Result<(), Error> {
         let raised = |kind| self.alarms.iter().any(|alarm| alarm.1.kind() == kind);
         let exempt = matches!(
             command.action(),
@@ -336,6 +369,10 @@ impl State {
                 | Command::Raise { .. }
                 | Command::LeaseRenew(_)
                 | Command::LeaseExpire(..)
+                | Command::LeaseBeginExpiry(..)
+                | Command::LeaseCheckpoint { .. }
+                | Command::TimeTick
+                | Command::CorrectTime(_)
         );
 
         if !exempt && raised(AlarmKind::Corrupt) {

@@ -14,7 +14,7 @@ use crate::mvcc::read::Sources;
 /// Runs all permission checks of a command. The inner error refuses the command; the outer error is a failed read.
 ///
 /// To revoke a lease, or to attach a key to it, the caller needs the permission to write all keys of that lease.
-pub(super) fn verdict(
+pub(crate) fn verdict(
     access: &Access,
     sources: &Sources,
     caller: &Caller,

@@ -7,8 +7,7 @@
 //! Each member of a restored cluster may log a raise. A raise names the compacted revision that its writer saw, and
 //! changes it, so only the first takes effect.
 //!
-//! A marked file has the feature `pending-raise`. So an earlier release never has a state to which a raise applies, and
-//! the record needs no new version of the WAL.
+//! A marked file has the feature `pending-raise`.
 
 use crate::db::{Db, Garbage};
 use crate::memtable::MemtableData;

@@ -117,15 +117,15 @@ fn a_frame_that_was_applied_and_one_of_a_closed_writer_have_no_effect() {
 }
 
 #[test]
-fn a_gap_and_another_history_are_faults() {
+fn a_missing_frame_and_another_history_are_faults() {
     let mut bench = Bench::new();
     bench.go_on(0, &[put("a")]);
     let fault = |bench: &mut Bench, header| match bench.apply(header, &[put("a")]) {
         Err(Error::WalMismatch { position, .. }) => position,
         other => panic!("{other:?}"),
     };
-    let gap = FrameHeader { number: bench.next.number + 1, ..bench.next };
-    assert_eq!(fault(&mut bench, gap), Position(2));
+    let too_far = FrameHeader { number: bench.next.number + 1, ..bench.next };
+    assert_eq!(fault(&mut bench, too_far), Position(2));
     let first_is_missing = FrameHeader { generation: 2, writer: WriterId(13), number: 2, ..bench.next };
     assert_eq!(fault(&mut bench, first_is_missing), Position(2));
     let elsewhere = FrameHeader { applied_digest: Digest([9; 16]), ..bench.next };
@@ -249,7 +249,7 @@ fn a_doubt_outlasts_frames_without_a_time_and_ends_with_the_first_sound_frame() 
     bench.go_on(995_000, &[put("sound")]);
     bench.go_on(500, &[]);
     bench.next.time_ms = 100_000;
-    bench.go_on(0, &[time::TimeCorrection::Doubt.command(), put("late")]);
+    bench.go_on(0, &[Command::CorrectTime(time::TimeCorrection::Doubt), put("late")]);
     bench.next.time_ms = 0;
     bench.go_on(0, &[put("of a member that knows no time")]);
     bench.go_on(2_000_000, &[]);
@@ -257,12 +257,6 @@ fn a_doubt_outlasts_frames_without_a_time_and_ends_with_the_first_sound_frame() 
     assert_eq!(bench.marks(), [(1_000_000, 2), (1_000_501, 3), (1_000_502, 3), (2_000_000, 4), (2_001_000, 5)]);
 
     // Another member's doubt arrives with a time that is not behind.
-    bench.go_on(1000, &[time::TimeCorrection::Doubt.command()]);
+    bench.go_on(1000, &[Command::CorrectTime(time::TimeCorrection::Doubt)]);
     assert!(!bench.state.time().awaits_correction(bench.next.time_ms));
-}
-
-/// Release 0.7.0 takes only a position with the bit 62 or 63, or a term, for more than a no-op.
-#[test]
-fn a_doubt_is_the_expiry_of_lease_0_with_the_bit_61() {
-    assert_eq!(time::TimeCorrection::Doubt.command(), Command::LeaseExpire(LeaseId(0), Position(1 << 61)));
 }

@@ -7,7 +7,7 @@
 //! | the clock | the changes that become undated |
 //! |---|---|
 //! | is set back by up to a minute | those with a time in the future |
-//! | is set back by more | those since it jumped ahead, which has left a gap of that length; without a gap, those in the future |
+//! | is set back by more | those since it jumped ahead, which has left a pause of that length between two changes; without one, those in the future |
 //! | then jumps ahead by 50 to 200 % of that | those since the set-back too, because that was the mistake |
 //!
 //! A clock that is behind from the start of a process is usually late, and is soon corrected. So the writer first logs a
@@ -15,7 +15,7 @@
 //! changes since the doubt become undated. If the clock stays behind for five minutes, a set-back follows.
 //! `engine/wall_clock.rs` chooses between the two commands.
 //!
-//! Times are no part of a fingerprint, so members of release 0.6.0 may ignore a set-back, and those of 0.7.0 a doubt.
+//! Times are no part of a fingerprint, so members that disagree on them have not diverged.
 //!
 //! A time between the last change before a doubt and the doubt's end is refused. A jump ahead that leaves the clock behind
 //! begins the five minutes anew. The table's last row applies only until the clock has reached its old time again.
@@ -25,7 +25,7 @@ use std::ops::RangeInclusive;
 use crate::memtable::MARK_INTERVAL_MS;
 use crate::memtable::rows::WriterRow;
 use crate::model::error::Error;
-use crate::model::types::{LeaseId, MemberId, Position, Revision, WriterId};
+use crate::model::types::{MemberId, Revision, WriterId};
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::{Incoming, State};
 use crate::mvcc::read::Sources;
@@ -40,10 +40,6 @@ const DRIFT_MS: u64 = 60_000;
 const SEARCH_MS: u64 = 7 * 24 * 3_600_000;
 const STEP_MARKS: usize = 4096;
 
-/// No term has this bit. With it, the expiry of lease 0 is a set-back, and the other bits are the time that it corrects.
-const SETS_BACK: u64 = 1 << 62;
-/// No term has this bit either. With it, the expiry of lease 0 is a doubt.
-const DOUBTS: u64 = 1 << 61;
 /// The row of this writer has the last set-back: the time before it as its generation, and the time after it as its number.
 /// Its writer's id is the time of the frame that began an open doubt, or 0.
 const CLOCK_WRITER: MemberId = MemberId(u64::MAX);
@@ -64,16 +60,6 @@ pub(crate) struct StoreTime {
 pub(crate) enum TimeCorrection {
     Doubt,
     SetBack { from_ms: u64 },
-}
-
-impl TimeCorrection {
-    pub(crate) fn command(self) -> Command {
-        let mark = match self {
-            TimeCorrection::Doubt => DOUBTS,
-            TimeCorrection::SetBack { from_ms } => SETS_BACK | from_ms,
-        };
-        Command::LeaseExpire(LeaseId(0), Position(mark))
-    }
 }
 
 /// A step of the clock after which the store has corrected its history.
@@ -172,17 +158,17 @@ impl State {
     ) -> Result<Option<ClockCorrection>, Error> {
         let time = self.time();
         let wall_ms = frame.header.time_ms;
-        let has = |is_wanted: &dyn Fn(u64) -> bool| {
+        let has_doubt = || frame.commands.contains(&Command::CorrectTime(TimeCorrection::Doubt));
+        let has_set_back = || {
             frame.commands.iter().any(|command| match command {
-                Command::LeaseExpire(LeaseId(0), Position(mark)) => is_wanted(*mark),
+                // Another member's set-back may have come first.
+                Command::CorrectTime(TimeCorrection::SetBack { from_ms }) => *from_ms <= time.now_ms,
                 _ => false,
             })
         };
-        // Another member's set-back may have come first.
-        let is_set_back = |mark| mark & SETS_BACK != 0 && mark ^ SETS_BACK <= time.now_ms;
 
         let mut now_ms = wall_ms;
-        let last_sound_ms = if time.is_ahead_of(wall_ms) && has(&is_set_back) {
+        let last_sound_ms = if time.is_ahead_of(wall_ms) && has_set_back() {
             self.set_leases_back(sources, wall_ms);
             // A machine without a battery clock may boot several times before it learns the time.
             match time.open_step_ms() {
@@ -199,7 +185,7 @@ impl State {
             now_ms = time.now_ms.max(wall_ms);
             time.now_ms
         } else {
-            if time.is_ahead_of(wall_ms) && has(&|mark| mark == DOUBTS) {
+            if time.is_ahead_of(wall_ms) && has_doubt() {
                 self.store_time(sources, StoreTime { doubted_since_ms: Some(wall_ms), ..time });
             }
             self.applied.time_ms = time.now_ms.max(wall_ms);
@@ -230,8 +216,8 @@ fn mark_time(sources: &Sources, time_ms: u64) -> Result<u64, Error> {
     Ok(sources.mark_at(time_ms)?.map_or(0, |(at_ms, _)| at_ms))
 }
 
-/// The time of the last mark before the clock jumped ahead. If no gap shows that jump, it is the last mark that is not
-/// in the future. 0 if there is none.
+/// The time of the last mark before the clock jumped ahead. If no pause shows that jump, it is the last mark that is
+/// not in the future. 0 if there is none.
 fn last_sound_mark(sources: &Sources, from_ms: u64, to_ms: u64) -> Result<u64, Error> {
     let step_ms = from_ms - to_ms;
     let mut last_sound_ms = mark_time(sources, to_ms)?;
@@ -247,7 +233,7 @@ fn last_sound_mark(sources: &Sources, from_ms: u64, to_ms: u64) -> Result<u64, E
         }
 
         for time_ms in times {
-            // The time before the first mark is no gap.
+            // The time before the first mark is no pause.
             if (1..=to_ms).contains(&previous_ms) && time_ms - previous_ms >= step_ms - SKEW_MS {
                 last_sound_ms = previous_ms;
             }

@@ -1,8 +1,17 @@
 //! Applies a transaction in three steps: chooses its branches, checks their operations, and executes them.
 //!
+//! The *conditions* are etcd's compares. They choose a *branch*: the operations of `success` or those of `failure`. An
+//! operation may be a nested transaction, so a request has a list of branches. One thread applies all requests in
+//! order, so nothing can come between a comparison and its swap, and no key is locked.
+//!
 //! All conditions, those of nested transactions too, see the state before the transaction. Every check precedes the
 //! first write, so a transaction takes effect completely or not at all. Only an I/O error or corruption can interrupt
-//! the execution, and that ends the keyspace. All writes of a transaction share one revision.
+//! the execution. That stops the store before the revision is published, so no reader sees half a transaction. All
+//! writes of a transaction share one revision.
+//!
+//! A request that is in the WAL can no longer be refused for its cost. So the *planner*, which groups requests for the
+//! WAL, calls `choose` beforehand with a limit, and usually logs the branches with the request
+//! (`engine/commit/planner/conditions.rs`).
 
 use std::cmp::Ordering;
 
@@ -32,6 +41,7 @@ impl State {
         let branches = match decided {
             Some(branches) => branches,
             None => {
+                // No limit: the request is logged, and every replay and every member must reach the same outcome.
                 chosen = choose(&writer.reader(RevisionPair::MAX), txn, &mut Effort::unbounded())?;
                 &chosen
             }
@@ -75,17 +85,19 @@ fn execute(writer: &mut RequestWriter<'_>, txn: &Txn, taken: &mut Taken<'_>) -> 
     Ok(TxnReply { revision: writer.revision(), succeeded, responses })
 }
 
-/// Runs a read-only transaction at the reader's revision. Calls `read` for each range of the chosen branch, with a
-/// reader for that range. Returns whether the conditions held.
+/// Runs a read-only transaction at the reader's revision, on the caller's thread and without the WAL. Calls `read` for
+/// each range of the chosen branch, with a reader for that range. Returns whether the conditions held.
 pub(crate) fn read_only(
     reader: &RangeReader<'_>,
     compacted: Revision,
     txn: &Txn,
     read: &mut dyn FnMut(&RangeReader<'_>, &RangeRequest) -> Result<(), Error>,
 ) -> Result<bool, Error> {
+    debug_assert!(txn.is_read_only(), "a write or a nested transaction would be skipped");
     let branches = choose(reader, txn, &mut Effort::unbounded())?;
     let (succeeded, ops) = branches.taken().branch(txn)?;
 
+    // `read` may send its keys at once, so every revision is checked before the first read.
     let reads = || ops.iter().filter_map(|op| if let Op::Range(read) = op { Some(read) } else { None });
     for request in reads() {
         check_at(request.at, compacted, reader.current)?;
@@ -97,6 +109,9 @@ pub(crate) fn read_only(
 }
 
 /// Checks that a revision is neither compacted nor in the future. The compacted revision itself is readable.
+///
+/// This check alone refuses an old revision. The versions below it may still be stored: the sweep deletes them later,
+/// and spares those of kept history (`db/write/sweep.rs`).
 ///
 /// A negative revision gets no special treatment here, so after any compaction it counts as compacted.
 pub(crate) fn check_at(at: At, compacted: Revision, current: Revision) -> Result<(), Error> {
@@ -133,6 +148,7 @@ impl Effort {
         Effort::within(usize::MAX)
     }
 
+    /// Counts one compared key. Errors: `TooManyOps` beyond the limit.
     fn spend(&mut self, value_bytes: usize) -> Result<(), Error> {
         self.spent += 1 + value_bytes / 4096;
         if self.spent > self.limit {
@@ -144,7 +160,7 @@ impl Effort {
 
 /// How many keys a condition on a range reads at a time. The number is small, because the first key decides most
 /// conditions.
-const KEYS_PER_STEP: usize = 32;
+pub(crate) const KEYS_PER_STEP: usize = 32;
 
 /// Chooses a transaction's branches from the state before it. Errors: `TooManyOps` if `effort` exceeds its limit.
 pub(crate) fn choose(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort) -> Result<Branches, Error> {
@@ -153,20 +169,17 @@ pub(crate) fn choose(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort) -
     Ok(branches)
 }
 
+/// Appends the branch of `txn`, and then those of its nested transactions: the order in which `execute` takes them.
 fn choose_into(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort, branches: &mut Branches) -> Result<(), Error> {
     let mut succeeded = true;
-    // Stays `None` outside a salvage.
-    let mut undecidable = None;
     for compare in &txn.compares {
-        if !holds(reader, compare, effort, &mut undecidable)? {
+        if !holds(reader, compare, effort)? {
             succeeded = false;
             break;
         }
     }
-    if succeeded && let Some(found) = undecidable {
-        refuse_hollow(reader, &found)?;
-    }
 
+    // A nested transaction counts only if it lies in the chosen branch.
     for op in branches.take(txn, succeeded) {
         if let Op::Txn(txn) = op {
             choose_into(reader, txn, effort, branches)?;
@@ -175,39 +188,34 @@ fn choose_into(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort, branche
     Ok(())
 }
 
-/// True if every key of the range meets the condition. An empty range counts as one missing key.
-///
-/// In a salvage, a key may have lost the compared field. It then counts as meeting the condition, and the first such
-/// key is stored in `undecidable`.
-fn holds(
-    reader: &RangeReader<'_>,
-    compare: &Compare,
-    effort: &mut Effort,
-    undecidable: &mut Option<FoundVersion>,
-) -> Result<bool, Error> {
-    let mut any = false;
-    let mut all = true;
-    let needs_value = matches!(compare.target, CompareTarget::Value(_));
+/// True if every key of the range meets the condition. As in etcd, a range without keys counts as one missing key.
+fn holds(reader: &RangeReader<'_>, compare: &Compare, effort: &mut Effort) -> Result<bool, Error> {
+    let mut holds = missing_key_meets(compare);
     reader.visit_in_chunks(&compare.range, small!(KEYS_PER_STEP, 2), &mut |found| {
-        any = true;
-        effort.spend(if needs_value { found.numbers().value_len } else { 0 })?;
-        if is_undecidable(reader, &found, compare) {
-            undecidable.get_or_insert(found);
-            return Ok(true);
-        }
-
-        let kv = if needs_value { reader.sources.key_value(&found)? } else { found.without_value() };
-        all = fulfils(compare, &kv);
-        Ok(all)
+        effort.spend(if compares_value(compare) { found.numbers().value_len } else { 0 })?;
+        holds = version_meets(reader.sources, &found, compare)?;
+        // The first key that fails ends the visit.
+        Ok(holds)
     })?;
-
-    if any {
-        return Ok(all);
-    }
-    // A missing key has no value to compare, and all its numbers are 0.
-    Ok(!needs_value && fulfils(compare, &KeyValue::default()))
+    Ok(holds)
 }
 
+/// True if the version of an existing key meets the condition. Its value is read only if it is compared.
+pub(crate) fn version_meets(sources: &Sources, found: &FoundVersion, compare: &Compare) -> Result<bool, Error> {
+    let kv = if compares_value(compare) { sources.key_value(found)? } else { found.without_value() };
+    Ok(fulfils(compare, &kv))
+}
+
+/// True if a missing key meets the condition. All its numbers are 0, and any comparison of its value fails.
+pub(crate) fn missing_key_meets(compare: &Compare) -> bool {
+    !compares_value(compare) && fulfils(compare, &KeyValue::default())
+}
+
+fn compares_value(compare: &Compare) -> bool {
+    matches!(compare.target, CompareTarget::Value(_))
+}
+
+/// Compares one field of a key. `Unknown` stands for a number that etcd's protocol does not define; etcd accepts those.
 fn fulfils(compare: &Compare, kv: &KeyValue) -> bool {
     let ordering = match &compare.target {
         CompareTarget::Version(version) => kv.version.cmp(version),
@@ -223,18 +231,5 @@ fn fulfils(compare: &Compare, kv: &KeyValue) -> bool {
         CompareResult::Less => ordering.is_lt(),
         CompareResult::NotEqual => ordering.is_ne(),
         CompareResult::Unknown => true,
-    }
-}
-
-/// False outside a salvage. There, true if the version is *hollow*, and has lost the field that the condition compares.
-fn is_undecidable(reader: &RangeReader<'_>, found: &FoundVersion, compare: &Compare) -> bool {
-    reader.sources.hollow.as_ref().is_some_and(|hollow| hollow.leaves_open(found.revision_pair(), &compare.target))
-}
-
-/// Ends a salvage's replay at this transaction: its branch depends on a field that the version has lost.
-fn refuse_hollow(reader: &RangeReader<'_>, found: &FoundVersion) -> Result<(), Error> {
-    match &reader.sources.hollow {
-        Some(hollow) => Err(hollow.need(found.key(), found.revision_pair())),
-        None => Ok(()),
     }
 }

@@ -1,14 +1,22 @@
 //! Puts and deletions: the MVCC rule that gives each change its revision and its version triple.
 //!
 //! Nothing is overwritten. A put adds a new version of its key, and a deletion adds a tombstone. All changes of one
-//! request share one new revision, and are ordered by their sub-revisions 0, 1, 2 and so on.
+//! request share one new revision, and are ordered by their sub-revisions 0, 1, 2 and so on. A `RevisionPair` is the
+//! two numbers together, and identifies a version.
 //!
-//! `RequestWriter::put` assigns the version triple:
+//! This code runs after the request is in the write-ahead log (WAL), and again if the WAL is replayed after a crash.
+//! So its result must depend only on the request and on the state, never on a clock or the machine. It writes only to
+//! the active memtable, in memory. No reader sees the new revision before `engine/commit/frames.rs` publishes it.
+//!
+//! `RequestWriter::put` assigns the three numbers of etcd's `KeyValue`, the *version triple*:
 //!
 //! | the key | `create_revision` | `mod_revision` | `version` |
 //! |---|---|---|---|
 //! | is missing or deleted | the new revision | the new revision | 1 |
 //! | exists | unchanged | the new revision | one more |
+//!
+//! One thread applies all writes, so it reads as little as it can. The values for `prev_kv` and the ranges inside a
+//! transaction are *deferred reads*: this file only records them, and the caller's thread performs them.
 
 use bytes::Bytes;
 
@@ -30,15 +38,17 @@ pub(super) const DELETION_STEP: usize = 64;
 
 /// Writes the changes of one request to the active memtable. Nothing is rolled back, so all checks must pass first.
 pub(super) struct RequestWriter<'a> {
+    /// The memtables and the database file, from which the keys' current versions are read.
     pub(super) sources: &'a Sources,
     /// The store's revision before the request.
     pub(super) start_revision: Revision,
     /// The sub-revision of the next change, which is the number of changes so far.
     next_sub: i64,
-    /// The index of the current operation, in the order of execution.
+    /// The index of the current operation, in the order of execution. It tells a deferred read which reply to fill.
     next_op: usize,
     /// The deferred reads of the operations so far.
     reads: &'a mut Vec<DeferredRead>,
+    /// Shared buffers for the keys of tombstones, so that a large deletion need not allocate for each key.
     deleted_keys: KeyArena,
 }
 
@@ -64,12 +74,13 @@ impl<'a> RequestWriter<'a> {
             PutLease::Attach(id) => id.0,
             PutLease::Keep => old.lease,
         };
+        // The versions of a key share its bytes.
         let key = match &previous {
             Some(found) => found.key().clone(),
             None => Bytes::copy_from_slice(put.key.bytes()),
         };
 
-        // The version triple.
+        // The version triple. A tombstone is no previous version, so a key that was deleted begins again at 1.
         let at = self.next_revision_pair();
         let mod_revision = at.main;
         let (create_revision, version) = match previous {
@@ -77,7 +88,7 @@ impl<'a> RequestWriter<'a> {
             None => (mod_revision, 1),
         };
 
-        self.track_hollow_version(previous.as_ref(), put, &key, at);
+        // Neither step can fail. So the lease's keys never disagree with the key's newest version.
         self.reattach(&key, old.lease, lease);
         let kind = ChangeKind::Put { create: create_revision, version, lease, value };
         self.sources.active.write().push(Change { key, at, kind });
@@ -95,6 +106,7 @@ impl<'a> RequestWriter<'a> {
     pub(super) fn delete_range(&mut self, delete: &DeleteRange) -> Result<DeleteRangeReply, Error> {
         let first_sub = self.next_sub;
         let mut previous = Vec::new();
+        // Reading at `MAX` includes the request's own changes, so no key is deleted or counted twice.
         self.reader(RevisionPair::MAX).visit_in_chunks(&delete.range, small!(DELETION_STEP, 2), &mut |found| {
             self.delete(&found);
             if delete.prev_kv {
@@ -113,6 +125,7 @@ impl<'a> RequestWriter<'a> {
 
     /// Deletes an existing key by adding a tombstone. Its earlier versions stay readable until a compaction.
     pub(super) fn delete(&mut self, found: &FoundVersion) {
+        debug_assert!(!found.is_tombstone(), "a watch would deliver a second deletion of the key");
         let key = self.deleted_keys.store(found.key());
         let at = self.next_revision_pair();
 
@@ -123,6 +136,7 @@ impl<'a> RequestWriter<'a> {
     /// Defers a range read to the caller, and returns an empty reply for it to fill. The read sees the request's
     /// earlier changes, but no later ones.
     pub(super) fn range(&mut self, request: &RangeRequest) -> RangeReply {
+        // The read runs later, when there may be newer versions. So it names the last change that it may see.
         let newest = match self.next_sub {
             0 => RevisionPair::last_of(self.start_revision),
             next_sub => RevisionPair { main: self.start_revision.next(), sub: next_sub - 1 },
@@ -173,7 +187,8 @@ impl<'a> RequestWriter<'a> {
         })
     }
 
-    /// Moves a key from the key set of its old lease to that of its new lease. 0 means no lease.
+    /// Moves a key from the key set of its old lease to that of its new lease. 0 means no lease. A lease that ends
+    /// deletes the keys of its set.
     fn reattach(&self, key: &Bytes, old: i64, new: i64) {
         if old == new {
             return;
@@ -192,14 +207,6 @@ impl<'a> RequestWriter<'a> {
     fn defer(&mut self, read: ReadKind) {
         self.reads.push(DeferredRead { op: self.next_op, read });
     }
-
-    /// Does nothing outside a salvage. There, the previous version may be *hollow*: only its key and revision are
-    /// known. A new version that inherits one of the lost fields is hollow too.
-    fn track_hollow_version(&self, previous: Option<&FoundVersion>, put: &Put, key: &Bytes, at: RevisionPair) {
-        if let (Some(hollow), Some(previous)) = (&self.sources.hollow, previous) {
-            hollow.put_over(previous.revision_pair(), put, key, at);
-        }
-    }
 }
 
 impl State {
@@ -208,12 +215,18 @@ impl State {
         let mut writer = RequestWriter::new(sources, self.applied.revision, reads);
         self.check_put(&writer, put)?;
         let reply = writer.put(put)?;
+
+        // A refused put has returned above, and has used up no revision.
+        debug_assert_eq!(writer.revision(), self.applied.revision.next(), "a put takes exactly one revision");
         self.applied.revision = writer.revision();
         Ok(Reply::Put(reply))
     }
 
-    /// Checks a put against the state before the request: first its lease, then its key.
+    /// Checks a put against the state before the request: first its lease, then its key. A put that keeps the value or
+    /// the lease (etcd's `ignore_value`, `ignore_lease`) needs an existing key.
     pub(super) fn check_put(&self, writer: &RequestWriter<'_>, put: &Put) -> Result<(), Error> {
+        assert_eq!(writer.next_sub, 0, "nothing is rolled back, so every check precedes the first change");
+
         if let PutLease::Attach(id) = put.lease
             && !self.leases.contains_key(&id)
         {
@@ -227,6 +240,7 @@ impl State {
         Ok(())
     }
 
+    /// Applies a deletion that is a request of its own. It needs no check: an empty range just deletes nothing.
     pub(super) fn delete_range(
         &mut self,
         sources: &Sources,

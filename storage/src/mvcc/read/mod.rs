@@ -7,6 +7,21 @@
 //! in the next. So the first source that has a version at or below the revision has the answer. `Sources::get` does
 //! that for a key, and `Sources::scan` for a range.
 //!
+//! For example, a key was put at revisions 2 and 3, which are flushed, and deleted at 4. A read at 3 finds only the
+//! newer tombstone in the active memtable, and so goes on to the database file, which answers with the put at 3. A read
+//! at 4 stops at the tombstone.
+//!
+//! A read takes its `Sources` and the current revision under one lock (`View` in `engine/shared.rs`), and then nothing
+//! can change its answer:
+//!
+//! - A later write adds only versions above the read's revision.
+//! - A later flush frees no memtable that the read still holds.
+//! - A later compaction deletes rows in a newer transaction of redb, which the read's transaction does not see.
+//!
+//! Nothing here checks the revision. Below the compacted one, versions may be missing, so the caller must refuse such a
+//! read first (`check_at` in `mvcc/apply/txn.rs`). Only a read of *kept history* goes lower: the compacted versions
+//! that `db/write/sweep.rs` spares.
+//!
 //! | file | reads |
 //! |---|---|
 //! | `range.rs` | a range request; `sort.rs` orders its keys, and `count.rs` and `range_count.rs` count them |
@@ -20,7 +35,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::db::{DbReader, Hollow, Tombstones};
+use crate::db::{DbReader, Tombstones};
 use crate::memtable::{Memtable, Scanned};
 use crate::model::change::Change;
 use crate::model::error::Error;
@@ -55,11 +70,8 @@ pub(crate) struct Sources {
     pub(crate) frozen: Option<Arc<Memtable>>,
     /// A read transaction of the database file. It keeps old pages of the file in use, so do not keep it for long.
     pub(crate) db: Arc<DbReader>,
-    /// Versions of the database file that were looked up in advance, for `apply`.
+    /// Versions of the database file that were looked up in advance, so that applying a write waits for no disk.
     pub(crate) known: Option<Arc<PrereadVersions>>,
-    /// Only during a salvage: the versions of which some fields are lost. `apply` consults them; reads do
-    /// not.
-    pub(crate) hollow: Option<Arc<Hollow>>,
 }
 
 /// The result of one bounded scan.
@@ -82,8 +94,8 @@ impl Sources {
         Ok(Some(FoundVersion::in_db(Bytes::copy_from_slice(key), written_at, version)))
     }
 
-    /// The version of `key` that a client sees at `at`; `None` if the key does not exist then. Unlike `get`, it does
-    /// not search the kept history for a tombstone.
+    /// The version of `key` that a client sees at `at`; `None` if the key does not exist then. This is faster than
+    /// `get` for a missing key: it need not find out whether the key was deleted or never existed.
     pub(crate) fn get_live(&self, key: &[u8], at: RevisionPair) -> Result<Option<FoundVersion>, Error> {
         if let Some(change) = self.get_from_memtables(key, at) {
             return Ok(if change.is_tombstone() { None } else { Some(FoundVersion::Memtables(change)) });
@@ -93,6 +105,7 @@ impl Sources {
         Ok(Some(FoundVersion::in_db(Bytes::copy_from_slice(key), written_at, version)))
     }
 
+    /// A tombstone counts as found: it must hide the older versions in the sources behind it.
     fn get_from_memtables(&self, key: &[u8], at: RevisionPair) -> Option<Arc<Change>> {
         self.memtables().find_map(|memtable| memtable.get(key, at))
     }
@@ -109,7 +122,7 @@ impl Sources {
         self.scan_with(start, end, at, Tombstones::Uncompacted, limit)
     }
 
-    /// Like `scan`, with a choice of the tombstones.
+    /// Like `scan`. `tombstones` says whether those in kept history are needed too, which costs a second table.
     pub(crate) fn scan_with(
         &self,
         start: &[u8],
@@ -118,7 +131,8 @@ impl Sources {
         tombstones: Tombstones,
         limit: usize,
     ) -> Result<Chunk, Error> {
-        // Scan the memtables. If both have a key, the active one wins.
+        // Scan the memtables. If both have a key, the active one wins. A source's `horizon` is the first key that its
+        // scan has not read, because of the limit.
         let mut next: Option<Bytes> = None;
         let mut memtables: Vec<Arc<Change>> = Vec::new();
         for memtable in self.memtables() {
@@ -126,6 +140,8 @@ impl Sources {
             memtables = if memtables.is_empty() { found } else { merged(memtables, found) };
             next = earlier(next, horizon);
         }
+
+        debug_assert!(memtables.is_sorted_by(|a, b| a.key < b.key), "the merge needs one version per key, in order");
 
         // Merge the database file in. If a memtable has the key, it wins. The database file is scanned only as far as
         // the memtables were: beyond that, they may have a newer version.
@@ -151,7 +167,7 @@ impl Sources {
         })?;
         found.extend(memtables.map(FoundVersion::Memtables));
 
-        // The chunk ends at the first key that some source has not read.
+        // The chunk ends at the first key that some source has not read. From there on, the winner is not known.
         let next = earlier(next, db_horizon);
         if let Some(next) = &next {
             found.truncate(found.partition_point(|found| found.key() < next));
@@ -161,7 +177,7 @@ impl Sources {
 
     /// Sources with an empty memtable, which read only the database file.
     pub(crate) fn of_db(db: Arc<DbReader>) -> Sources {
-        Sources { active: Arc::new(Memtable::default()), frozen: None, db, known: None, hollow: None }
+        Sources { active: Arc::new(Memtable::default()), frozen: None, db, known: None }
     }
 
     /// The memtables, newest first.

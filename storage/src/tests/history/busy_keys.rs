@@ -1,6 +1,7 @@
 //! When space is short, the keys that change most lose their kept history first, and no reader is misled by that.
 
 use super::*;
+use crate::model::history::OldVersions;
 use crate::tests::compression::object;
 
 const QUIET: &str = "/registry/configmaps/shop/conf";
@@ -71,12 +72,7 @@ fn a_view_is_refused_below_its_oldest_retained_revision_or_names_the_keys_that_i
     assert_eq!(even.scan(&KeyRange::all(), even.oldest_retained(), 10).unwrap().0.len(), 2);
     let uneven = keyspace.server().uneven_history();
     assert_eq!(uneven.scan(&KeyRange::all(), Revision(9), 10).unwrap().0.len(), 1);
-    let gap = HistoryGap {
-        range: KeyRange::single(key("/busy")),
-        begins: even.oldest_retained(),
-        is_busy: true,
-        keeps_deletions: true,
-    };
+    let gap = HistoryGap::evicted(KeyRange::single(key("/busy")), even.oldest_retained(), OldVersions::Replaced);
     assert_eq!(uneven.gaps(&KeyRange::all()).collect::<Vec<_>>(), [&gap]);
 }
 

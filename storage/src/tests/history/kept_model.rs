@@ -38,12 +38,12 @@ impl PastModel {
         from_here.take(2).any(|(_, (value, _))| value.is_none())
     }
 
-    /// The view tells which keys were too busy. What it says must be true.
+    /// The view tells which keys were evicted. What it says must be true.
     fn is_kept(&self, view: &HistoryView, name: &str, revision: i64) -> bool {
         let range = KeyRange::single(key(name));
         let is_spared = self.belongs_to_deletion(name, revision);
-        let busy = view.gaps(&range).filter(|gap| gap.is_busy && !(gap.keeps_deletions && is_spared));
-        let oldest_retained = busy.map(|gap| gap.begins).fold(view.oldest_retained(), Revision::max).0;
+        let evicted = view.gaps(&range).filter(|gap| gap.is_evicted() && !(gap.keeps_deletions() && is_spared));
+        let oldest_retained = evicted.map(|gap| gap.begins).fold(view.oldest_retained(), Revision::max).0;
         let oldest_retained = oldest_retained.max(self.gaps.get(name).copied().unwrap_or(0));
         revision >= oldest_retained || self.get(name, oldest_retained).is_some_and(|(seen, _)| seen == revision)
     }
@@ -129,7 +129,7 @@ struct Coverage {
     /// The steps after which the database file had such things.
     deltas: u64,
     kept_rows: u64,
-    busy_gaps: u64,
+    evicted_gaps: u64,
     gaps_without_deletions: u64,
     /// The stretches of the count that a start has taken from the file.
     stored_counts: u64,
@@ -250,9 +250,10 @@ impl KeptLife<'_> {
         let db = self.keyspace.inner.shared.view().sources.db;
         self.seen.deltas += u64::from(db.compression().bytes.deltas.decoded > 0);
         self.seen.kept_rows += u64::from(db.partition_rows().1 > 0);
-        self.seen.busy_gaps += u64::from(db.kept().is_some_and(|kept| kept.busy_gaps() > 0));
+        self.seen.evicted_gaps += u64::from(db.kept().is_some_and(|kept| kept.evicted_gaps() > 0));
         let gaps = db.kept().map(|kept| kept.gaps()).unwrap_or_default();
-        self.seen.gaps_without_deletions += u64::from(gaps.iter().any(|gap| gap.is_busy && !gap.keeps_deletions));
+        self.seen.gaps_without_deletions +=
+            u64::from(gaps.iter().any(|gap| gap.is_evicted() && !gap.keeps_deletions()));
         check_stretches(&self.keyspace);
         self.model.retained.0 = self.model.check(&self.keyspace);
     }
@@ -319,7 +320,7 @@ mod slow {
             check_life(seed, &mut seen);
         }
         println!("{seen:?}");
-        assert!(seen.kept_revisions > 100 && seen.deltas > 300 && seen.busy_gaps > 100);
+        assert!(seen.kept_revisions > 100 && seen.deltas > 300 && seen.evicted_gaps > 100);
         assert!(seen.gaps_without_deletions > 20 && seen.stored_counts > 100 && seen.kept_rows > 300);
     }
 

@@ -135,7 +135,7 @@ fn deleted_keys_outlast_replaced_versions_even_if_they_weigh_more_and_lie_among_
     keyspace.close().unwrap();
     let keyspace = machine.open().unwrap();
     assert!(names.iter().all(|name| kept_len(&keyspace, name, whole) == Some(20_000)));
-    assert!(keyspace.server().uneven_history().gaps(&KeyRange::all()).all(|gap| gap.keeps_deletions));
+    assert!(keyspace.server().uneven_history().gaps(&KeyRange::all()).all(|gap| gap.keeps_deletions()));
     keyspace.verify().unwrap();
 }
 

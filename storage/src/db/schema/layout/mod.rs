@@ -1,12 +1,19 @@
 //! The bytes of the database file's rows. Each version of a key has an entry in `index`, by key, and a row in
 //! `changes`, by revision.
 //!
+//! The file is a set of B-trees in redb, called tables. Two orders are needed, so there are two main tables. A read
+//! asks for a key at a revision, and uses `index`. A watch and a compaction walk the revisions, and use `changes`. One
+//! commit writes or deletes a version in both.
+//!
 //! An entry in `index` is a tombstone, or a put with its version triple: the create revision and the version are in the
 //! payload, and the mod revision is `main`. A value of up to `INLINE_MAX_BYTES` lies in `index` too, and a larger one
 //! in `changes`. `main` and `sub` are the revision, and the number of the change within it.
 //!
 //! In the diagrams, `·` separates fields, and a number without a type is a varint. Fixed-width numbers are big-endian,
-//! so their bytes sort as the numbers do. Every row of every table begins with a CRC-32 of its key and payload:
+//! so their bytes sort as the numbers do. `!` inverts a number's bits, and `[ ]` marks an optional field.
+//!
+//! Every row of every table begins with a CRC-32 of its key and payload. redb does not verify its pages on a read, so
+//! this is what keeps a corrupt row from being served:
 //!
 //! ```text
 //! row      crc u32 · payload
@@ -14,12 +21,15 @@
 //!
 //! # `index` and `kept_index`
 //!
+//! Both have the same rows. A row moves to `kept_index` once only *kept history* needs it: the compacted versions that
+//! `db/write/sweep.rs` spares. So a read of the present does not have to pass it.
+//!
 //! ```text
 //! key      user key with 0x00 → 0x00 0xFF · 0x00 0x01 · !main i64 · !sub i64
 //! payload  0                                              a tombstone
 //!          1 · create · version · lease · value           a put with a small value
-//!          2 · create · version · lease · value length    a put with its value in history
-//!          3 · entries, newest first                      a run of versions (since format 3)
+//!          2 · create · version · lease · value length    a put with its value in `changes`
+//!          3 · entries, newest first                      a run: consecutive versions of the key
 //! entry    kind and flags u8 · distance · [sub] · [create · version] · [lease] · [value length · [value]]
 //! ```
 //!
@@ -27,8 +37,11 @@
 //! puts the newest row first. So one seek to (key, revision) finds the row with the newest version at or below that
 //! revision. The row repeats the length of a value in `changes`, so that bytes are counted without fetching the value.
 //!
-//! The key of a run names its oldest version. The newest entry's `distance` is its revision minus that of the key.
-//! Any other entry's `distance` is the next newer revision minus its own. Each flag omits a field:
+//! A run stores the key once for many versions, and its row is named by the oldest. So the seek lands on the run that
+//! contains the revision.
+//!
+//! The newest entry's `distance` is its revision minus that of the row's key. Any other entry's `distance` is the next
+//! newer revision minus its own. Each flag omits a field:
 //!
 //! | flag | meaning |
 //! |---|---|
@@ -38,6 +51,10 @@
 //! | 0x20 | the value lies in `changes`, and is as long as that of the next newer version |
 //!
 //! # `changes`
+//!
+//! In the file and in errors, this table is named `history`. A value that would overflow a page is cut into *chunks*,
+//! because redb rounds a large row up to a power of two. A very large value may stay in its file of the WAL (a
+//! *segment*), which is then kept as a *value file*. A *delta* describes a value by the key's next version.
 //!
 //! ```text
 //! key      main i64 · sub i64
@@ -57,8 +74,11 @@
 //!
 //! # The small tables
 //!
+//! `writers` has the last frame of the WAL that was applied for each member, and `marks` the times of revisions. `meta`
+//! has the WAL position of the last flush, where the replay after a crash begins, and the compacted revision.
+//!
 //! ```text
-//! leases      id i64                → ttl i64 · remaining_ms i64 · since_ms u64 · mark u64 · flags u8
+//! leases      id i64                → ttl i64 · remaining_ms i64 · since_ms u64 · renewed_at u64 · flags u8
 //!                                     (flags: 1 renewed, 2 expiring)
 //! lease_keys  id i64 · user key     → nothing
 //! alarms      member u64 · kind u8  → nothing    (requested: 1 NOSPACE, 2 CORRUPT; automatic: 3 NOSPACE)
@@ -111,7 +131,7 @@ pub(crate) const CHECKSUM_BYTES: usize = 4;
 /// The initial buffer for a row of unknown length; most rows fit.
 const SMALL_ROW_BYTES: usize = 64;
 
-/// A row's key and its sealed value.
+/// A row's key, and its value with the checksum.
 pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
 /// What the first row of a version in `changes` says about the value.
@@ -202,6 +222,7 @@ pub(crate) fn pointer(key: &[u8], row: &[u8]) -> Option<ValuePointer> {
 
 /// Encodes the first row of a value that is split into chunks. `len` is the length of the whole value.
 pub(crate) fn cut_row(key: &[u8], user_key: &[u8], len: usize, chunk: &[u8]) -> Vec<u8> {
+    debug_assert!(chunk.len() <= len, "a chunk is a part of its value");
     sealed(key, head_len(user_key, Some(len)) + chunk.len(), |out| {
         push_head(out, CUT, user_key);
         push_varint(out, len as u64);
@@ -237,6 +258,7 @@ pub(crate) fn checked_change_row(row: &[u8]) -> Result<ChangeRow<'_>, Error> {
     change_payload(Fields::new("history", row.get(CHECKSUM_BYTES..).unwrap_or_default()))
 }
 
+/// The bytes come from the disk, so whatever is wrong with them is `Corrupt`, and never a panic.
 fn change_payload(mut reader: Fields<'_>) -> Result<ChangeRow<'_>, Error> {
     let kind = reader.u8()?;
     let len = reader.varint()?;
@@ -274,9 +296,9 @@ fn sealed(key: &[u8], len: usize, fill: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut row = Vec::with_capacity(len);
     row.resize(CHECKSUM_BYTES, 0);
     fill(&mut row);
-    if let Some((head, payload)) = row.split_first_chunk_mut::<4>() {
-        *head = checksum(key, payload).to_be_bytes();
-    }
+
+    let (head, payload) = row.split_first_chunk_mut::<CHECKSUM_BYTES>().expect("`fill` only appends");
+    *head = checksum(key, payload).to_be_bytes();
     row
 }
 
@@ -309,11 +331,12 @@ pub(crate) fn out_of_order(table: &'static str, key: &[u8]) -> Error {
     Error::corrupt(table, format!("{} is not in order", row_name(table, key)))
 }
 
-/// The checksum stored in a row, unverified. A table's sum adds these up.
+/// The checksum stored in a row, unverified. `meta` has their sum for each table, which reveals a missing row.
 pub(crate) fn stored_checksum(row: &[u8]) -> u64 {
     row.first_chunk::<4>().map_or(0, |head| u64::from(u32::from_be_bytes(*head)))
 }
 
+/// Covers the key too, so that an intact payload under a corrupt key is detected.
 fn checksum(key: &[u8], payload: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(key);
@@ -325,6 +348,7 @@ fn varint_len(number: u64) -> usize {
     (number.checked_ilog2().unwrap_or(0) / 7 + 1) as usize
 }
 
+/// Seven bits a byte, the lowest first. The high bit says that another byte follows.
 pub(crate) fn push_varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push((number & 0x7F) as u8 | 0x80);

@@ -45,6 +45,10 @@ impl Footprint {
             }
             Command::LeaseRenew(_)
             | Command::LeaseExpire(..)
+            | Command::LeaseBeginExpiry(..)
+            | Command::LeaseCheckpoint { .. }
+            | Command::TimeTick
+            | Command::CorrectTime(_)
             | Command::SetAlarm(..)
             | Command::OutOfSpace(..)
             | Command::ChangeAccess(_)

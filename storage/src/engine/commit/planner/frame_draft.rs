@@ -7,13 +7,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use crate::engine::commit::own_frame::OwnFrame;
 use crate::engine::commit::planner::conditions::WrittenKeys;
 use crate::engine::commit::planner::staged_expiry::StagedExpiries;
 use crate::engine::commit::planner::{DeletionBudget, Store};
-use crate::engine::commit::preread::Preread;
 use crate::engine::lease_clock::Due;
 use crate::engine::queue::Queued;
-use crate::engine::slow_writes::FrameTimes;
 use crate::model::error::Error;
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::deletion_cost::DeletionCost;
@@ -25,39 +24,6 @@ const LARGE_BYTES: usize = 1 << 20;
 const EFFORT_MAX: usize = 10_000;
 /// The `Effort` limit for those conditions of one frame that `apply`, and so each replay, must evaluate again.
 const REPLAY_EFFORT_MAX: usize = 1000;
-
-/// A frame of this process, from its plan to its replies.
-#[derive(Debug, Default)]
-pub(crate) struct OwnFrame {
-    pub(crate) commands: Vec<Queued>,
-    /// In the WAL they follow the commands, so that a renewal in the same frame wins.
-    pub(crate) expiries: Vec<Due>,
-    /// When the oldest of the commands left the queue, on the monotonic clock.
-    pub(super) dequeued: Duration,
-    pub(in crate::engine::commit) times: FrameTimes,
-    pub(in crate::engine::commit) preread: Preread,
-}
-
-impl OwnFrame {
-    /// A frame that changes nothing but the time.
-    pub(crate) fn of_time() -> Result<OwnFrame, Error> {
-        Ok(OwnFrame { commands: vec![Queued::unanswered(Command::time_tick())?], ..OwnFrame::default() })
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.commands.is_empty() && self.expiries.is_empty()
-    }
-
-    /// Returns the commands to the front of `ready`, without the branches that were chosen for this frame.
-    pub(super) fn give_back(self, ready: &mut VecDeque<Queued>) {
-        for mut queued in self.commands.into_iter().rev() {
-            if let Command::Txn(_, decided) = queued.command.action_mut() {
-                *decided = None;
-            }
-            ready.push_front(queued);
-        }
-    }
-}
 
 /// A frame that is being filled, and its costs so far. The first command is exempt from all limits but that for
 /// deletions.

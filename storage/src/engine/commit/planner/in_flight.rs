@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::engine::commit::planner::{OwnFrame, WayToLeader};
+use crate::engine::commit::own_frame::OwnFrame;
+use crate::engine::commit::planner::WayToLeader;
 use crate::engine::queue::Queued;
 use crate::engine::sequencer::LATE;
 use crate::engine::space::is_compactor_put;

@@ -1,7 +1,8 @@
 //! The rules that hold whenever the planner has chosen an action.
 
+use crate::engine::commit::own_frame::OwnFrame;
 use crate::engine::commit::planner::in_flight::{COMMANDS_MAX, FRAMES_MAX};
-use crate::engine::commit::planner::{Action, Awaited, Memory, OwnFrame, Planner, StoreState, TopUp, Wait};
+use crate::engine::commit::planner::{Action, Awaited, Memory, Planner, StoreState, TopUp, Wait};
 use crate::engine::queue::{QueueEnd, Queued};
 
 impl Planner {
@@ -55,7 +56,7 @@ impl Planner {
             return;
         }
 
-        assert!(state.peers.is_some_and(|peers| peers.takes_several_frames), "the cluster allows frames to overlap");
+        assert!(state.peers.is_some(), "only the frames of a member overlap");
         assert!(self.in_flight.is_all_proposed(), "a frame is proposed before the next is planned");
         assert!(frame.expiries.is_empty(), "expiries are planned on the effects of all earlier frames");
         assert!(self.in_flight.frames().count() < FRAMES_MAX, "the window has a slot for the frame");

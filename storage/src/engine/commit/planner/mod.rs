@@ -60,6 +60,7 @@ mod tests;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use crate::engine::commit::own_frame::OwnFrame;
 use crate::engine::commit::planner::deletion_wait::DeletionWait;
 use crate::engine::commit::planner::frame_draft::FrameDraft;
 use crate::engine::commit::planner::in_flight::InFlight;
@@ -73,7 +74,6 @@ use crate::model::types::{Position, WalId};
 use crate::mvcc::apply::command::Command;
 use crate::wal::frame::FrameHeader;
 
-pub(crate) use frame_draft::OwnFrame;
 pub(crate) use in_flight::{Proposal, Writer};
 pub(crate) use store::{
     DeletionBudget, FrameOrigin, Memory, PeerState, SpaceRequest, Stage, Store, StoreState, WayToLeader,
@@ -487,7 +487,7 @@ impl Planner {
             return None;
         }
 
-        let may_overlap = !has_expiries && state.peers.is_some_and(|peers| peers.takes_several_frames);
+        let may_overlap = !has_expiries && state.peers.is_some();
         let timeout = if may_overlap { self.in_flight.delay_for(&self.ready, state.now) } else { None };
         if timeout == Some(Duration::ZERO) {
             return None;
@@ -514,7 +514,7 @@ impl Planner {
         }
 
         self.time_logged = state.now;
-        self.ready.push_back(Queued::unanswered(Command::time_tick())?);
+        self.ready.push_back(Queued::unanswered(Command::TimeTick)?);
         Ok(true)
     }
 

@@ -49,9 +49,9 @@ impl StagedExpiries {
         self.0.get(&expiry.id).filter(|progress| progress.renewed_at == expiry.renewed_at)?.next.clone()
     }
 
-    /// The command for the next frame of this expiry: first `begin_expiry`, then one stage of deletions per frame. No
-    /// stage shares the first frame, because it would delete keys even if the lease was renewed just before. Errors:
-    /// `Io`.
+    /// The command for the next frame of this expiry: first `LeaseBeginExpiry`, then one stage of deletions per frame.
+    /// No stage shares the first frame, because it would delete keys even if the lease was renewed just before.
+    /// Errors: `Io`.
     pub(super) fn next_command(
         &mut self,
         store: &impl Store,
@@ -66,7 +66,7 @@ impl StagedExpiries {
             return Ok(None);
         }
         if !applied.leases.get(&expiry.id).is_some_and(|row| row.is_expiring) {
-            return unawaited(Command::begin_expiry(expiry.id, expiry.renewed_at)).map(Some);
+            return unawaited(Command::LeaseBeginExpiry(expiry.id, expiry.renewed_at)).map(Some);
         }
 
         let stage = store.stage(expiry.id, &start);

@@ -80,7 +80,6 @@ pub(crate) struct StoreState {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PeerState {
     pub(crate) way: WayToLeader,
-    pub(crate) takes_several_frames: bool,
     /// A committed frame waits to be applied.
     pub(crate) has_committed_frame: bool,
 }

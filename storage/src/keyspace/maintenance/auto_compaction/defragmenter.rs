@@ -27,7 +27,7 @@ impl Defragmenter {
     }
 
     pub(super) fn poll_once(&mut self, keyspace: &Keyspace) -> Option<UpkeepEvent> {
-        if let Some((shrunk, took)) = lock(&keyspace.inner.shared.unasked_defragmentation).take() {
+        if let Some((shrunk, took)) = lock(&keyspace.inner.shared.reports.unasked_defragmentation).take() {
             return Some(UpkeepEvent::DefragmentedEarly(shrunk, took));
         }
 

@@ -180,7 +180,7 @@ impl Bench {
     fn member(id: u64) -> Bench {
         let mut bench = Bench::single();
         bench.planner = planner(MemberId(id), 1, Duration::ZERO);
-        bench.store.status.peers = Some(PeerState { takes_several_frames: true, ..PeerState::default() });
+        bench.store.status.peers = Some(PeerState::default());
         bench
     }
 
@@ -340,8 +340,8 @@ fn name(command: &Command) -> String {
             Op::Put(put) => text(&put.key) + if branches.is_some() { "!" } else { "?" },
             _ => format!("stage{}", txn.success.len()),
         },
-        Command::LeaseExpire(LeaseId(0), _) => "time".into(),
-        Command::LeaseExpire(lease, mark) if mark.0 > u64::MAX / 2 => format!("mark{}", lease.0),
+        Command::TimeTick => "time".into(),
+        Command::LeaseBeginExpiry(lease, _) => format!("mark{}", lease.0),
         Command::LeaseExpire(lease, _) => format!("expire{}", lease.0),
         other => format!("{other:?}").split('(').next().unwrap().to_lowercase(),
     }

@@ -109,6 +109,25 @@ fn a_frame_ends_at_the_first_command_that_passes_a_limit() {
 }
 
 #[test]
+fn conditions_with_too_many_branches_to_log_count_against_the_effort_of_a_replay() {
+    let with_branches = |key: &str, branches: usize| {
+        let compare = Compare { range: single("k"), result: CompareResult::Greater, target: CompareTarget::Version(0) };
+        let nested = Txn { compares: vec![compare], ..Txn::default() };
+        let mut success = vec![Op::Put(put_of(key, 0))];
+        success.extend(vec![Op::Txn(nested); branches - 1]);
+        Command::Txn(Txn { success, ..Txn::default() }, None)
+    };
+
+    for (branches, actions) in [(512, "[a! b!]"), (513, "[a?], [b?]")] {
+        let mut bench = Bench::single();
+        // The frame's bytes must not be what parts the two commands.
+        bench.planner.batch_bytes = 1 << 20;
+        bench.run_with([put("k")]);
+        assert_eq!(bench.run_with([with_branches("a", branches), with_branches("b", branches)]), actions);
+    }
+}
+
+#[test]
 fn a_condition_is_decided_unless_a_command_before_it_may_change_what_it_looks_at() {
     let unconditional = Command::Txn(Txn { success: vec![Op::Put(put_of("a", 0))], ..Txn::default() }, None);
     let costly = |compared, times, key| put_if(single(compared), CompareResult::Greater, times, key);
@@ -286,18 +305,16 @@ fn a_member_lags_while_it_has_no_room_for_a_committed_frame() {
 fn a_frame_overlaps_only_with_plain_writes_on_a_slow_disk() {
     const BEHIND: &str = "await Window";
     let many = || (0..COMMANDS_MAX).map(|_| put("b")).collect::<Vec<_>>();
-    for (round_trip_ms, peers_agree, commands, actions) in [
-        (10, true, vec![put("b"), create(single("c"), "c")], "[b c!], await Window"),
-        (2, true, vec![put("b")], BEHIND),
-        (10, false, vec![put("b")], BEHIND),
-        (10, true, vec![put("b"), delete("x")], BEHIND),
-        (10, true, vec![Command::Compact(1)], BEHIND),
-        (10, true, vec![put("compact_rev_key")], BEHIND),
-        (10, true, vec![sized("b", 300 << 10)], BEHIND),
-        (10, true, many(), BEHIND),
+    for (round_trip_ms, commands, actions) in [
+        (10, vec![put("b"), create(single("c"), "c")], "[b c!], await Window"),
+        (2, vec![put("b")], BEHIND),
+        (10, vec![put("b"), delete("x")], BEHIND),
+        (10, vec![Command::Compact(1)], BEHIND),
+        (10, vec![put("compact_rev_key")], BEHIND),
+        (10, vec![sized("b", 300 << 10)], BEHIND),
+        (10, many(), BEHIND),
     ] {
         let mut bench = Bench::member_after(round_trip_ms);
-        bench.peers().takes_several_frames = peers_agree;
         assert_eq!(bench.run_with([put("a")]), "[a], await Window");
         bench.pass_ms(3);
         assert_eq!(bench.run_with(commands), actions);

@@ -3,6 +3,8 @@
 //! Until the salvage ends, the new directory's identity marks it as incomplete. After a crash the server refuses such a
 //! directory, and another salvage starts over.
 
+mod wal_replay;
+
 use std::path::Path;
 use std::sync::Arc;
 
@@ -121,7 +123,6 @@ impl SalvageWork<'_> {
         let wal = self.wal(flushed, whole, &mut lost)?;
         let unread_frames = lost.len() - first_of_wal;
         let lack = self.lack_at_end(wal.as_ref())?;
-        let hollow = Arc::new(hollow);
         let (db, frames) = match wal {
             Some(wal) if whole => self.replay(directory, db, wal, &hollow, &mut lost)?,
             _ => (Arc::new(db), 0),
@@ -260,12 +261,12 @@ impl SalvageWork<'_> {
         directory: &Directory,
         db: Db,
         mut wal: LocalWal,
-        hollow: &Arc<Hollow>,
+        hollow: &Hollow,
         lost: &mut Vec<Lost>,
     ) -> Result<(Arc<Db>, u64), Error> {
         let mut state = State::new(db.small_tables()?);
         let before = state.applied.position;
-        let sources = Sources { hollow: Some(Arc::clone(hollow)), ..Sources::of_db(db.reader()?) };
+        let sources = Sources::of_db(db.reader()?);
         let path = directory.ballast();
         let member = directory.identity.member;
         let none = Ballast::open(&self.environment.fs, &path, 0);
@@ -280,20 +281,18 @@ impl SalvageWork<'_> {
             changes: self.options.memtable_changes,
             batch_bytes: self.options.batch_bytes,
         };
-        let replayed = on_a_large_stack(|| replay::all(&shared, &mut state, &mut wal, bounds))?;
+        let end = on_a_large_stack(|| wal_replay::run(&shared, &mut state, &mut wal, bounds, hollow))??;
         let frames = state.applied.position.0 - before.0;
-        match (replayed, hollow.needed()) {
-            (Err(Error::Corrupt { .. }), Some(needed)) => {
-                // The earlier commands of the failing frame were applied.
-                state.applied.position = state.applied.position.next();
-                let first = state.applied.position;
-                let last = wal.end().0 - 1;
-                let revision = state.applied.revision;
-                let what = format!("frames {first} to {last} are sound, and not applied from there on: {needed}");
-                lost.push(Lost { table: "log", keys: None, revisions: Some(behind(revision)), what });
-            }
-            (replayed, _) => drop(replayed?),
+        if let wal_replay::Progress::Stopped { reason } = end {
+            // The earlier commands of that frame were applied, so it must be flushed too.
+            state.applied.position = state.applied.position.next();
+            let first = state.applied.position;
+            let last = wal.end().0 - 1;
+            let revision = state.applied.revision;
+            let what = format!("frames {first} to {last} are sound, and not applied from there on: {reason}");
+            lost.push(Lost { table: "log", keys: None, revisions: Some(behind(revision)), what });
         }
+
         replay::flush_all(&shared, &state)?;
         Ok((shared.db(), frames))
     }
