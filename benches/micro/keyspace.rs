@@ -39,7 +39,7 @@ impl Store {
     /// With a log that only keeps what it gets: what is left of a change is applying and publishing it.
     fn without_a_log() -> Result<Store, Error> {
         let log = Box::new(MemoryWal::new(WalId(1)));
-        Store::open(|dir, environment| Keyspace::open_with_wal(dir, Options::standard(), environment, log))
+        Store::open(|dir, environment| storage::open_with_wal(dir, Options::standard(), environment, log))
     }
 
     fn open(open: impl FnOnce(&Path, Environment) -> Result<Keyspace, Error>) -> Result<Store, Error> {

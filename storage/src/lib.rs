@@ -20,6 +20,7 @@ mod offline;
 pub mod shell;
 #[cfg(test)]
 mod tests;
+pub mod upgrade;
 pub mod wal;
 
 pub use keyspace::typed;
@@ -48,7 +49,7 @@ pub use keyspace::library::update::{Update, UpdateError, UpdateReply};
 pub use keyspace::library::watch_iter::WatchIter;
 pub use keyspace::library::write_permit::WritePermit;
 pub use keyspace::lifecycle::builder::KeyspaceBuilder;
-pub use keyspace::lifecycle::formats::OlderFormat;
+pub use keyspace::lifecycle::constructors::open_with_wal;
 pub use keyspace::lifecycle::open_error::OpenError;
 pub use keyspace::maintenance::auto_compaction::AutoCompactionStats;
 pub use keyspace::maintenance::erasure::{Erasure, FileKind, Remains};
@@ -77,13 +78,13 @@ pub use model::request::{
     AlarmKind, At, Compare, CompareResult, CompareTarget, Content, DeleteRange, Filters, Key, KeyRange,
     LEASE_TTL_MAX_SECONDS, Op, Put, PutLease, PutValue, RangeEnd, RangeRequest, SortOrder, SortTarget, Txn,
 };
+pub use model::snapshot::SnapshotInfo;
 pub use model::types::{Digest, LeaseId, MemberId, Position, Revision, RevisionPair, WalId, WatchId, WriterId};
 pub use mvcc::apply::command::{BUMP_UNIT, COMMAND_BYTES_MAX, LARGE_COMMAND_BYTES_MAX};
 pub use mvcc::apply::recovery::RecoveredState;
-pub use offline::downgrade::{downgrade, merge_kept_index};
 pub use offline::import::{Import, ImportReport, ImportedLease};
 pub use offline::salvage::{SalvageReport, salvage, salvage_and_raise};
-pub use offline::snapshot::{EtcdMembers, SnapshotFile, SnapshotInfo, SnapshotStream, StoppedEtcd, StoppedMember};
+pub use offline::snapshot::{EtcdMembers, SnapshotFile, SnapshotStream, StoppedEtcd, StoppedMember};
 pub use offline::verify::{VerifyReport, verify};
 pub use storage_types::SpaceUse;
 #[cfg(feature = "failpoints")]

@@ -43,16 +43,13 @@ pub struct PeerGreeting {
     pub peer_urls: Vec<String>,
     /// The sender's clock.
     pub wall_ms: u64,
-    /// The sender reads compressed values.
-    #[serde(skip)]
-    pub reads_compressed: bool,
-    /// `None` from 0.3.0 and earlier.
+    /// `None` until the greeting is addressed.
     #[serde(skip)]
     pub claim: Option<Claim>,
-    /// A random number of the sender's process, if it is a running member of a release after 0.4.0.
+    /// A random number of the sender's process, if it is a running member.
     #[serde(skip)]
     pub incarnation: Option<u64>,
-    /// The least time that the sender adds to every lease when it becomes the leader. `None` from 0.6.0 and earlier.
+    /// The least time that the sender adds to every lease when it becomes the leader, if it is a running member.
     #[serde(skip)]
     pub lease_grace: Option<Duration>,
 }
@@ -174,11 +171,7 @@ impl PeerGreeting {
             return Some(PeerRefusal::Stranger);
         }
         if table.removed.contains(&caller.from) {
-            return Some(if is_meant || caller.claim.is_none() {
-                PeerRefusal::Removed
-            } else {
-                PeerRefusal::BothRemoved
-            });
+            return Some(if is_meant { PeerRefusal::Removed } else { PeerRefusal::BothRemoved });
         }
         let directory = table.published(caller.from).map(|own| own.directory).or(heard_directory);
         if directory.is_some_and(|known| known != caller.directory) {

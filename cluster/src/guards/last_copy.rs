@@ -1,7 +1,7 @@
 //! A snapshot replaces a member's files. If it lacks their writes, they are copied to `diverged/` first.
 //!
 //! A snapshot with a later term at an earlier position proves that the member's log is wrong. The sender's list of
-//! terms reveals more such cases. But the list of release 0.5.0 may have gaps, so the list alone never costs a member
+//! terms reveals more such cases. But a list that 0.5.0 stored may have gaps, so the list alone never costs a member
 //! its vote.
 
 use std::path::Path;

@@ -71,7 +71,6 @@ fn a_member_admits_only_known_callers_that_mean_it() {
 
     for (case, caller, refusal) in [
         ("a member", call(member(B), A), None),
-        ("an earlier release", PeerGreeting { claim: None, ..call(member(B), A) }, None),
         ("a first start", call(member(LEARNER), A), None),
         ("a member of a newer table", from_newer_table, None),
         ("an unknown member", call(member(UNKNOWN), A), Some(Stranger)),

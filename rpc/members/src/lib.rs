@@ -63,7 +63,7 @@ pub use running::growth::{Growth, Inheritance};
 pub use running::node::Node;
 pub use running::roll_call::{Attendee, Presence};
 pub use running::single::SingleNode;
-pub use running::traffic_reports::{NoReport, TrafficReport};
+pub use running::traffic_reports::TrafficReport;
 pub use settings::{MemberEntry, MemberSettings, NodeFlags, PeerTrust};
 pub use start::opening::Opening;
 pub use start::progress::{StartProgress, StartReport, StartStage};

@@ -13,8 +13,7 @@ use super::tls::{is_given, path};
 /// Bitnami's image sets `ETCD_DATA_DIR` to this, and ours does not.
 const BITNAMI_DIR: &str = "/bitnami/etcd/data";
 
-pub(super) fn flags(matches: &ArgMatches, name: &str, data_dir: &Path) -> AdoptionFlags {
-    let [own, of_etcd] = default_dirs(name);
+pub(super) fn flags(matches: &ArgMatches) -> AdoptionFlags {
     let stage = super::settings::text(matches, "v2-deprecation");
     let drops_v2_keys = ["write-only-drop-data", "write-only-skip-check", "gone"].contains(&stage);
 
@@ -23,7 +22,6 @@ pub(super) fn flags(matches: &ArgMatches, name: &str, data_dir: &Path) -> Adopti
         is_wanted: is_given(matches, "adopt-etcd-data"),
         wal_dir: path(matches, "wal-dir"),
         drops_v2_keys,
-        unused_default_dir: (data_dir == of_etcd).then_some(own),
     }
 }
 
@@ -54,7 +52,7 @@ fn default_dir(own: &Path, of_etcd: &Path) -> Result<PathBuf, String> {
         return Err(format!("both {} and {} hold data; choose one with --data-dir", own.display(), of_etcd.display()));
     }
     let is_own_unused = own.read_dir().map_or(!own.exists(), |mut entries| entries.next().is_none());
-    // A start in etcd's directory has put a guard file in place of ours.
+    // Up to 0.8.0, a start in etcd's directory put a guard file in place of ours.
     let takes_etcds = is_ours(of_etcd) || own.is_file() || of_etcd.exists() && is_own_unused;
     Ok(if takes_etcds { of_etcd } else { own }.to_owned())
 }

@@ -141,7 +141,7 @@ pub(super) fn build(
         tls: tls::build(matches, &data_dir, &listen, &advertise_client_urls, &mut warnings, obstacles),
         node,
         needs_others: members::needs_others(matches),
-        adoption: adoption::flags(matches, &name, &data_dir),
+        adoption: adoption::flags(matches),
         data_dir,
         tokens: access::tokens(matches, &mut warnings, obstacles),
         passwords: access::passwords(matches, &mut warnings),

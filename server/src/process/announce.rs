@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::Once;
 
 use compaction::Policy;
-use rpc_members::RestartOrder;
 use rpc_net::edge::{Address, Endpoint, Serves};
 use rpc_state::metrics::build;
 use rpc_wire::API_VERSION;
+use storage::Keyspace;
+use storage::fs::RealFs;
 use storage::shell::quoted;
-use storage::{Environment, Keyspace, OlderFormat};
 use tracing::{info, warn};
 
 use crate::flags::Settings;
@@ -34,27 +34,12 @@ pub(crate) fn starting(settings: &Settings) {
     settings.warnings.iter().for_each(|warning| warn!("{warning}"));
 }
 
-/// Warns about each format that the start will raise.
+/// Logs the version now if the start will upgrade the directory, so that it comes before the lines of the upgrade.
 pub(crate) async fn older_formats(settings: &Settings, announced: &Once) {
-    // A file that is about to be replaced may make redb panic again.
-    if RestartOrder::of_this_process().is_some() {
-        return;
-    }
     let dir = settings.data_dir.clone();
-    let history = settings.history.clone();
-    let compresses = settings.compresses_values;
-    let found = tokio::task::spawn_blocking(move || {
-        Keyspace::older_formats_for(&dir, &Environment::system(), history.as_ref(), compresses)
-    });
-    for OlderFormat { part, found, raised, .. } in found.await.unwrap_or_default() {
+    let is_due = tokio::task::spawn_blocking(move || storage::upgrade::is_due(&RealFs, &dir));
+    if is_due.await.unwrap_or_default() {
         announced.call_once(|| starting(settings));
-        warn!(
-            part,
-            from = found,
-            to = raised,
-            "this start raises a format: a release that does not know the new format will refuse the directory; \
-             to go back to such a release, follow docs/operate/upgrade.md#downgrade"
-        );
     }
 }
 

@@ -75,7 +75,9 @@ use file::errors::{InTable, name_file};
 use file::guard::PageGuard;
 use kept_size::{CountBasis, KeptHistorySize};
 pub(crate) use open::check_pages;
-pub(crate) use open::{pin_value_files, reached, stored_format};
+#[cfg(test)]
+pub(crate) use open::stored_features;
+pub(crate) use open::{pin_value_files, reached};
 pub(crate) use read::backward_reader::{BackwardReader, ChangeHead};
 use read::history_count::CountedStretch;
 pub(crate) use read::index_extract::NextVersion;
@@ -83,6 +85,8 @@ pub(crate) use read::scan::Tombstones;
 pub use salvage::Lost;
 pub(crate) use salvage::corrupt_file::CorruptDb;
 pub(crate) use salvage::hollow_versions::Hollow;
+#[cfg(test)]
+pub(crate) use salvage::hollow_versions::Unknown;
 pub(crate) use salvage::{SalvageTarget, Salvaged, salvage};
 pub(crate) use schema::features::{Feature, Features};
 pub(crate) use schema::kept_history::KeptHistory;
@@ -94,7 +98,6 @@ use schema::value_files::UsedValueFiles;
 pub(crate) use usage::{COMMIT_BYTES, copy_bytes, worst_memtable_bytes};
 pub(crate) use write::encoded_value::CompressedValues;
 pub(crate) use write::flush::{Garbage, LargeValues};
-pub(crate) use write::move_rows::merge_kept_index;
 
 /// The open database file.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use crate::db::file::verdict::CorruptionVerdict;
 use crate::db::schema::features::StoredFormat;
 use crate::db::schema::meta::Meta;
 use crate::db::schema::{layout, tables};
-use crate::db::{Db, DbReader, Features};
+use crate::db::{Db, DbReader};
 use crate::fs::{File, FileSystem, OpenMode, Overlay};
 use crate::memtable::cost::PAGE_BYTES;
 use crate::memtable::rows::Applied;
@@ -49,7 +49,7 @@ pub(super) fn sync_directory(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<()
     fs.sync_dir(directory).map_err(|error| Error::io(format!("syncing {}", directory.display()), &error))
 }
 
-/// Opens an existing the database file. Refuses an empty or foreign file before redb sees it: redb would initialise an
+/// Opens an existing database file. Refuses an empty or foreign file before redb sees it: redb would initialise an
 /// empty file, and lost data must not look like a fresh start.
 pub(super) fn open(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Db, Error> {
     let file = file_of_redb(fs, path, OpenMode::ReadWrite)?;
@@ -171,7 +171,7 @@ pub(super) fn db(
     let opened = DbReader::new(&database, &files)
         .and_then(|opened| Ok((opened.stored_row_count(&backend)?, opened.stored_kept_size()?, opened)));
     if opened.is_err() {
-        // A refused the database file must stay untouched, so block the commit that redb makes on drop.
+        // A refused database file must stay untouched, so block the commit that redb makes on drop.
         backend.halt();
     }
     let (row_count, kept_size, meta, used_files) =
@@ -294,13 +294,9 @@ pub(crate) fn pin_value_files(fs: &Arc<dyn FileSystem>, path: &Path, files: &Arc
     DbReader::new(&closed_database(fs, path)?, files).map(drop)
 }
 
-/// The format of a database file that no process has open. Errors: `Corrupt`, `Io`.
-pub(crate) fn stored_format(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<u32, Error> {
-    Ok(closed_reader(fs, path)?.stored_format()?.number)
-}
-
 /// The features of a database file that no process has open. Errors: `Corrupt`; `Io`, also for an unknown feature.
-pub(super) fn stored_features(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Features, Error> {
+#[cfg(test)]
+pub(crate) fn stored_features(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<super::Features, Error> {
     Ok(read_only(fs, path, 1 << 20)?.meta.all_features())
 }
 

@@ -13,8 +13,8 @@ use super::listing::{
     beginning, file_in, is_lock_or_guard, list_names, names, obstacle, remains_of_store, stored_data, trace_of_data,
 };
 use super::member_folder::add_guards;
-use super::names::{self as renaming, wal_folder};
 use super::state::Contents;
+use super::wal_folder::wal_folder;
 use super::write_lock::{WalLocks, lock_for_writes};
 use crate::dir::write_lock::locked;
 use crate::fs::{FileSystem, HeldLock, OpenMode, Repairs};
@@ -118,18 +118,6 @@ impl Directory {
         Directory::open_read_only_as(fs, path, || complete_identity(fs, path))
     }
 
-    /// Locks a complete directory against all other processes, and changes nothing. Errors: as `open_read_only`.
-    pub(crate) fn lock_complete(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Directory, Error> {
-        let mut directory = Directory::open_read_only(fs, path)?;
-        directory.release();
-        let (lock, wal_locks) = lock_for_writes(fs.as_ref(), &directory.path, &directory.lock_note())?;
-        directory.lock = Some(lock);
-        directory.wal_locks = wal_locks;
-        directory.identity = complete_identity(fs, &directory.path)?;
-        directory.wal_folder = wal_folder(fs.as_ref(), &directory.path);
-        Ok(directory)
-    }
-
     /// The same for a salvage. If the identity is lost, the WAL tells its own id, and the loss is
     /// returned too. The ids of cluster and member are then 0.
     pub(crate) fn open_for_salvage(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<(Directory, Option<Error>), Error> {
@@ -195,6 +183,11 @@ impl Directory {
         lock(&self.repairs).push(repairs);
     }
 
+    /// Drops the waiting repairs. The parts that wanted them must be closed.
+    pub(crate) fn forget_repairs(&self) {
+        lock(&self.repairs).clear();
+    }
+
     /// Makes the changes that a refused start must not make.
     pub(crate) fn accept(&self) -> Result<(), Error> {
         self.sign()?;
@@ -244,49 +237,41 @@ impl Directory {
         Err(Error::WalMismatch { position: wal.first(), reason })
     }
 
-    /// Marks the directory complete. From now on, a missing the database file or log is an error.
+    /// Marks the directory complete. From now on, a missing database file or WAL is an error.
     pub(crate) fn complete(&mut self) -> Result<(), Error> {
         // A creation or a conversion has made the folder of the WAL by now.
         self.wal_locks.take_missing(self.fs.as_ref(), &self.path)?;
         self.keep_etcd_out_of_parent()?;
         self.sync()?;
         let path = end_entry(self.identity.replicated).path(&self.path);
-        self.raise_format(&Arc::clone(&self.fs))
+        self.write_end_and_identity(Arc::clone(&self.fs).as_ref())
             .map_err(|error| Error::io(format!("write {} and identity", path.display()), &error))?;
         self.fresh = false;
         Ok(())
     }
 
     /// Writes an empty record of the WAL's end, and then the identity that relies on it.
-    fn raise_format(&mut self, fs: &Arc<dyn FileSystem>) -> std::io::Result<()> {
+    pub(crate) fn write_end_and_identity(&mut self, fs: &dyn FileSystem) -> std::io::Result<()> {
         let identity = Identity { naming: Naming::Current, ..self.identity };
         let end_file = end_entry(identity.replicated).path(&self.path);
-        write_atomic(fs.as_ref(), &end_file, &WalEnd::default().file_bytes(identity.wal))?;
-        write_atomic(fs.as_ref(), &Entry::Identity.path(&self.path), &encode(&identity, COMPLETE))?;
+        write_atomic(fs, &end_file, &WalEnd::default().file_bytes(identity.wal))?;
+        write_atomic(fs, &Entry::Identity.path(&self.path), &encode(&identity, COMPLETE))?;
         self.identity = identity;
         Ok(())
     }
 
-    /// Gives the files their current names, before the WAL is opened. `fs` may use the ballast; if the disk is full
-    /// even so, a later start does the rest.
-    pub(crate) fn take_current_names(&mut self, fs: &Arc<dyn FileSystem>) -> Result<(), Error> {
-        let raised = if self.identity.naming == Naming::Former { self.raise_format(fs) } else { Ok(()) };
-        let renamed = unless_full(raised.and_then(|()| renaming::take_current(self.fs.as_ref(), &self.path)));
-        self.wal_folder = wal_folder(self.fs.as_ref(), &self.path);
-        renamed.map_err(|error| Error::io(format!("rename the files of {}", self.path.display()), &error))
+    /// The folder of a single node's WAL.
+    pub(crate) fn wal_folder(&self) -> &Path {
+        &self.wal_folder
     }
 
-    /// Makes the directory one that 0.5.0 opens. No log may be open.
-    pub(crate) fn take_former_names(&mut self) -> Result<(), Error> {
-        let failure = |error| Error::io(format!("rename the files of {}", self.path.display()), &error);
-        renaming::take_former(self.fs.as_ref(), &self.path).map_err(failure)?;
+    /// Looks for that folder again, after a rename.
+    pub(crate) fn find_wal_folder(&mut self) {
+        self.wal_folder = wal_folder(self.fs.as_ref(), &self.path);
+    }
 
-        self.identity.naming = Naming::Former;
-        self.wal_folder = Entry::FormerLog.path(&self.path);
-        self.write_identity(COMPLETE)?;
-
-        // The next upgrade overwrites a record that a crash leaves here.
-        self.remove_end_file(self.identity.replicated)
+    pub(crate) fn is_symlink(&self, entry: Entry) -> bool {
+        self.fs.is_symlink(&entry.path(&self.path))
     }
 
     fn remove_end_file(&self, of_member: bool) -> Result<(), Error> {
@@ -295,7 +280,7 @@ impl Directory {
         removed.map_err(|error| Error::io(format!("remove {}", path.display()), &error))
     }
 
-    /// The file that records the end of the WAL. A directory with the former names has none.
+    /// The file that records the end of the WAL. A directory has none before its upgrade.
     pub(crate) fn end_file(&self) -> Option<PathBuf> {
         (self.identity.naming == Naming::Current).then(|| end_entry(self.identity.replicated).path(&self.path))
     }

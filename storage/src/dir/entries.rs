@@ -42,11 +42,11 @@ pub enum Entry {
     LostLog,
     /// Its name up to 0.5.0.
     FormerLostLog,
-    /// Where each term of Raft ended.
+    /// Where each term of Raft ended, up to 0.4.0. The upgrade deletes it.
     Terms,
     /// Members that call this one removed, although a quorum has gone on with it.
     Overruled,
-    /// The peer URLs no longer tolerate a certificate for another address, as they do after an upgrade from 0.6.0.
+    /// The member has run with the check of its callers' addresses, or with the flag that turns it off.
     PeersChecked,
     /// Format, cluster id, member id and WAL id.
     Identity,

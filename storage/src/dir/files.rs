@@ -60,7 +60,7 @@ pub fn free_name(fs: &dyn FileSystem, dir: &Path, name: &str) -> PathBuf {
 }
 
 /// Locks the data directory itself, which changes no file. Whoever renames `member` holds this lock.
-pub(super) fn lock_for_moves(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Box<dyn HeldLock>>, Error> {
+pub(crate) fn lock_for_moves(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Box<dyn HeldLock>>, Error> {
     let doing = format!("lock {}", dir.display());
     fs.lock_dir(dir).map_err(|error| match error.kind() {
         ErrorKind::WouldBlock => {
@@ -80,7 +80,7 @@ pub(super) fn create_guard(fs: &dyn FileSystem, path: &Path) -> io::Result<()> {
 }
 
 /// Follows symbolic links. False after an error too.
-pub(super) fn exists(fs: &dyn FileSystem, path: &Path) -> bool {
+pub(crate) fn exists(fs: &dyn FileSystem, path: &Path) -> bool {
     fs.metadata(path).is_ok_and(|found| found.is_some())
 }
 
@@ -90,7 +90,7 @@ pub(super) fn is_taken(fs: &dyn FileSystem, path: &Path) -> bool {
 }
 
 /// False for a symbolic link: etcd's folder may be one.
-pub(super) fn is_plain_file(fs: &dyn FileSystem, path: &Path) -> bool {
+pub(crate) fn is_plain_file(fs: &dyn FileSystem, path: &Path) -> bool {
     !fs.is_symlink(path) && matches!(fs.metadata(path), Ok(Some(found)) if !found.is_dir)
 }
 
@@ -99,8 +99,8 @@ pub(super) fn is_folder(fs: &dyn FileSystem, path: &Path) -> bool {
     matches!(fs.metadata(path), Ok(Some(found)) if found.is_dir)
 }
 
-pub(super) fn unless_missing(outcome: io::Result<()>) -> io::Result<()> {
-    outcome.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+pub(crate) fn unless_missing<T: Default>(outcome: io::Result<T>) -> io::Result<T> {
+    outcome.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(T::default()) } else { Err(error) })
 }
 
 pub(super) fn parent(path: &Path) -> &Path {

@@ -17,7 +17,7 @@ use crate::wal::LocalWal;
 pub(super) const ETCD_FILE: &str = "member/snap/db";
 /// In the lock file of every release.
 const IN_EVERY_NOTE: &str = " by process ";
-pub(super) const LOST_AND_FOUND: &str = "lost+found";
+pub(crate) const LOST_AND_FOUND: &str = "lost+found";
 const NOTE_BYTES_MAX: usize = 8192;
 
 /// What only a directory with a store gets, and keeps after that store is gone.

@@ -21,9 +21,9 @@ const DATABASE_FILE: &str = "snap/db";
 
 /// The entry `member` of one data directory. The caller holds the lock on the directory itself.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct MemberFolder<'a> {
-    pub(super) fs: &'a dyn FileSystem,
-    pub(super) dir: &'a Path,
+pub(crate) struct MemberFolder<'a> {
+    pub(crate) fs: &'a dyn FileSystem,
+    pub(crate) dir: &'a Path,
 }
 
 impl MemberFolder<'_> {
@@ -83,7 +83,7 @@ impl MemberFolder<'_> {
     }
 
     /// A folder that has the name already gets a number.
-    pub(super) fn keep_as(self, old: &Path, kept: Entry) -> io::Result<()> {
+    pub(crate) fn keep_as(self, old: &Path, kept: Entry) -> io::Result<()> {
         let MemberFolder { fs, dir } = self;
         if is_taken(fs, &kept.path(dir)) {
             self.rename(&kept.path(dir), &free_name(fs, dir, kept.name()))?;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::entries::Entry;
-use super::files::{exists, is_plain_file, is_taken, lock_for_moves, move_entries, unless_missing};
+use super::files::{exists, is_plain_file, is_taken, lock_for_moves, unless_missing};
 use super::member_folder::{MemberFolder, add_guards, is_etcds};
 use super::nesting::{Nesting, NestingOutcome};
 use crate::fs::{FileSystem, HeldLock};
@@ -44,9 +44,6 @@ impl Migration {
             drop(fs.remove_dir(&Entry::Adopting.path(dir)));
         } else if nesting.is_pending() {
             return nesting.run().map(Some);
-        } else if is_flat_pending(fs.as_ref(), dir) {
-            let migration = Migration::lock(fs, dir)?;
-            migration.finish_flat().map_err(|error| migration.failure(&error))?;
         }
         Ok(None)
     }
@@ -78,34 +75,14 @@ impl Migration {
         Ok(Entry::EtcdKept.path(&self.dir))
     }
 
-    /// 0.3.0 exchanged etcd's folder for the guard file in the workshop, and then moved our files up, the identity last.
-    fn finish_flat(&self) -> io::Result<()> {
-        let fs = self.fs.as_ref();
-        if contains_etcd(fs, &self.workshop) {
-            MemberFolder { fs, dir: &self.dir }.keep_as(&Entry::EtcdMember.path(&self.workshop), Entry::EtcdKept)?;
-        }
-
-        let mut names = fs.list(&self.workshop)?;
-        names.sort_by_key(|name| name == Entry::Identity.name());
-        move_entries(fs, &self.workshop, &self.dir, names)?;
-        fs.remove_dir(&self.workshop)
-    }
-
     fn failure(&self, error: &io::Error) -> Error {
         let doing = format!("put {} in the place of etcd's folder {}", self.workshop.display(), Entry::EtcdMember);
         Error::io(doing, error)
     }
 }
 
-/// True if 0.3.0 has made its exchange, and has not moved the identity.
-fn is_flat_pending(fs: &dyn FileSystem, dir: &Path) -> bool {
-    let workshop = Entry::Adopting.path(dir);
-    !exists(fs, &Entry::Identity.path(dir))
-        && exists(fs, &Entry::Identity.path(&workshop))
-        && (is_plain_file(fs, &Entry::EtcdMember.path(dir)) || contains_etcd(fs, &workshop))
-}
-
-fn contains_etcd(fs: &dyn FileSystem, dir: &Path) -> bool {
+/// True if `member` in `dir` is more than the guard file.
+pub(crate) fn contains_etcd(fs: &dyn FileSystem, dir: &Path) -> bool {
     let path = Entry::EtcdMember.path(dir);
     is_taken(fs, &path) && !is_plain_file(fs, &path)
 }

@@ -19,7 +19,6 @@ mod layout;
 mod listing;
 mod member_folder;
 mod migration;
-mod names;
 mod nesting;
 mod replacement;
 mod start_ban;
@@ -27,21 +26,25 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod value_files;
+mod wal_folder;
 mod write_lock;
 
 pub(crate) use directory::Directory;
 pub use diverged::DivergedFiles;
 pub use entries::Entry;
 pub(crate) use entries::SORT_FILE_PREFIX;
+pub(crate) use files::{exists, is_plain_file, lock_for_moves, unless_missing};
 pub use files::{free_name, move_entries, write_atomic};
 pub use hand_back::HandBack;
 pub(crate) use identity::Identity;
 pub use layout::{Layout, locate};
+pub(crate) use listing::LOST_AND_FOUND;
 pub use listing::{former_member_folder, remains_of_store};
+pub(crate) use member_folder::MemberFolder;
 pub use migration::Migration;
+pub(crate) use migration::contains_etcd;
 pub use nesting::{Nesting, NestingOutcome};
 pub use replacement::{ReplacedFiles, Replacement};
 pub use start_ban::StartBan;
-pub use state::{
-    Contents, DirState, EtcdFolder, blocks_restore, directory_id, has_former_names, inspect, inspect_for, is_ours,
-};
+pub(crate) use state::complete_naming;
+pub use state::{Contents, DirState, EtcdFolder, blocks_restore, directory_id, inspect, inspect_for, is_ours};

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! 1. member                                  identity ...
-//! 2. member/{snap, wal/}                     identity ...    every release opens the flat files
-//! 3. member/{snap, wal/, identity.moving}    ...             earlier releases refuse; a start of ours goes on
+//! 2. member/{snap, wal/}                     identity ...    a start opens the flat files
+//! 3. member/{snap, wal/, identity.moving}    ...             only a start accepts this, and goes on
 //! 4. member/{snap, wal/, identity.moving, ...}
 //! 5. member/{snap, wal/, identity, ...}
 //! ```
@@ -66,17 +66,6 @@ impl<'a> Nesting<'a> {
         }
         self.rename(&self.moving_identity(), &Entry::Identity.path(folder)).map_err(failure)?;
         Ok(NestingOutcome::Moved)
-    }
-
-    /// Takes a finished move back to step 2. Errors: `Io`, also if the directory is open.
-    pub fn move_back(&self) -> Result<(), Error> {
-        let Nesting { fs, dir, folder } = self;
-        let _moving = lock_for_moves(*fs, dir)?;
-        let failure = |error| Error::io(format!("move the files of {} back", folder.display()), &error);
-        self.check_names(folder, dir).map_err(failure)?;
-
-        let (_open, _wals) = lock_for_writes(*fs, folder, LOCK_NOTE)?;
-        self.rename(&Entry::Identity.path(folder), &self.moving_identity()).and_then(|()| self.undo()).map_err(failure)
     }
 
     /// True in steps 3 and 4.

@@ -1,6 +1,6 @@
 //! The note `never-vote`: it forbids a directory to start, and its text is the reason.
 //!
-//! 0.5.0 has two such notes. `lost-wal` stops only a member, and lets `--rejoin` replace it. `displaced` stops every
+//! 0.5.0 has two such notes. `lost-log` stops only a member, and lets `--rejoin` replace it. `displaced` stops every
 //! start.
 
 use std::io;

@@ -100,11 +100,13 @@ pub fn directory_id(fs: &dyn FileSystem, dir: &Path) -> Result<Option<u64>, Erro
     Ok(read_identity(fs, dir, &names(fs, dir)?)?.map(|(identity, _)| identity.wal.0))
 }
 
-/// True for a complete directory whose files have the names of 0.5.0.
-pub fn has_former_names(fs: &dyn FileSystem, dir: &Path) -> bool {
+/// The names that the identity announces; `None` unless the directory is complete and its identity can be read.
+pub(crate) fn complete_naming(fs: &dyn FileSystem, dir: &Path) -> Option<Naming> {
     let dir = &locate(fs, dir);
-    let identity = names(fs, dir).and_then(|names| read_identity(fs, dir, &names));
-    matches!(identity, Ok(Some((identity, COMPLETE))) if identity.naming == Naming::Former)
+    match names(fs, dir).and_then(|names| read_identity(fs, dir, &names)) {
+        Ok(Some((identity, COMPLETE))) => Some(identity.naming),
+        _ => None,
+    }
 }
 
 /// True if the directory has an entry that rules out a restore. Only for a directory without an identity: a restore

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::entries::Entry;
 use super::files::parent;
 use super::listing::file_in;
-use super::names::wal_folder;
+use super::wal_folder::wal_folder;
 use crate::fs::FileSystem;
 use crate::wal::{LocalWal, ValueFiles};
 

@@ -12,7 +12,7 @@ use std::path::Path;
 use super::directory::take_lock;
 use super::entries::Entry;
 use super::files::{exists, is_folder};
-use super::names::wal_folder;
+use super::wal_folder::wal_folder;
 use crate::fs::HeldHere;
 use crate::fs::{FileSystem, HeldLock};
 use crate::model::error::Error;

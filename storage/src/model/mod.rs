@@ -18,5 +18,6 @@ pub(crate) mod options;
 pub(crate) mod permit;
 pub(crate) mod reply;
 pub(crate) mod request;
+pub(crate) mod snapshot;
 mod txn_builder;
 pub(crate) mod types;

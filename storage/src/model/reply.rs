@@ -181,4 +181,6 @@ pub struct OpenReport {
     pub created: bool,
     /// Corruption in the WAL that does not matter, because the database file has those changes.
     pub damage: Vec<Error>,
+    /// A line for each step that converted files of an earlier release.
+    pub upgrades: Vec<String>,
 }

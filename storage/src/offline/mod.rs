@@ -1,6 +1,5 @@
 //! Tools for a closed data directory: import, verify and salvage.
 
-pub(crate) mod downgrade;
 pub(crate) mod import;
 mod memtable_compressor;
 mod memtable_writer;

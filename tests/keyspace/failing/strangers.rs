@@ -20,7 +20,7 @@ pub fn suite(_: &Arc<Scope>, seed: u64) -> Checked {
 }
 
 fn open_with(disk: &SimFs, log: &MemoryWal, options: Options) -> Result<Keyspace, Error> {
-    Keyspace::open_with_wal(Path::new(DIR), options, environment(disk, &Arc::default()), Box::new(log.clone()))
+    storage::open_with_wal(Path::new(DIR), options, environment(disk, &Arc::default()), Box::new(log.clone()))
 }
 
 /// Answers are lost, frames delayed and repeated: each write is there once.

@@ -12,6 +12,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
+mod upgrades;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,16 +44,9 @@ const ROWS: [Row; 12] = [
     ("new", "by a txn", false, 19, 19),
 ];
 
-fn stored() -> [PathBuf; 5] {
+fn stored() -> [PathBuf; 3] {
     let formats = Path::new(env!("CARGO_MANIFEST_DIR")).join("formats");
-    [
-        "log1_file1_snapshot1",
-        "log1_file2_snapshot2",
-        "log2_file3_snapshot2",
-        "log3_file3_snapshot2",
-        "log3_file4_snapshot3",
-    ]
-    .map(|name| formats.join(name))
+    ["log2_file3_snapshot2", "log3_file3_snapshot2", "log3_file4_snapshot3"].map(|name| formats.join(name))
 }
 
 fn environment() -> Environment {
@@ -122,13 +117,10 @@ fn goes_on(keyspace: &Keyspace) {
 
 #[test]
 fn a_directory_of_each_earlier_format_opens_whole_and_goes_on() {
-    let older: [&[u32]; 5] = [&[1, 1, 1], &[1, 2, 1], &[2, 1], &[1], &[1]];
-    for (stored, older) in stored().into_iter().zip(older) {
+    for stored in stored() {
         let scratch = TempDir::new().unwrap();
         let dir = scratch.path().join("data");
         copy(&stored.join("data"), &dir);
-        let found: Vec<u32> = Keyspace::older_formats(&dir, &environment()).iter().map(|format| format.found).collect();
-        assert_eq!(found, older);
         let keyspace = open(&dir);
         assert!(keyspace.status().opened.frames_replayed > 0);
         check(&keyspace, &stored);
@@ -140,7 +132,6 @@ fn a_directory_of_each_earlier_format_opens_whole_and_goes_on() {
         goes_on(&keyspace);
         // The next start reads what this version has added, too.
         keyspace.close().unwrap();
-        assert_eq!(Keyspace::older_formats(&dir, &environment()), []);
         let again = open(&dir);
         assert_eq!((again.revision(), at(&again, 16).unwrap().len()), (Revision(21), before.len()));
         again.verify().unwrap();
@@ -309,33 +300,27 @@ fn the_stored_size_of_the_data_is_that_of_a_new_count() {
 /// 2 and 3: `gone` is `first`, then `second`; 4: it is deleted; 5 to 24: the versions 1 to 20 of `busy`; compacted at 24.
 /// The table `kept_index` has the row of `gone`, and the older row of `busy`.
 #[test]
-fn a_directory_with_a_table_of_kept_rows_opens_whole_also_after_a_downgrade() {
+fn a_directory_with_a_table_of_kept_rows_opens_whole() {
     let scratch = TempDir::new().unwrap();
-    let [stored, merged] = ["stored", "merged"].map(|name| scratch.path().join(name));
-    for dir in [&stored, &merged] {
-        copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/file7_kept_index"), dir);
-    }
-    assert_eq!(storage::merge_kept_index(&merged, &environment().fs).unwrap(), 2);
+    let dir = &scratch.path().join("data");
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/file7_kept_index"), dir);
+    let report = storage::verify(dir, &environment().fs, 1 << 20).unwrap();
+    assert_eq!((report.revision, report.damage), (Revision(24), vec![]));
 
-    for dir in [&stored, &merged] {
-        let report = storage::verify(dir, &environment().fs, 1 << 20).unwrap();
-        assert_eq!((report.revision, report.damage), (Revision(24), vec![]));
+    let keyspace = open(dir);
+    assert_eq!(at(&keyspace, 24).unwrap(), [("busy".to_owned(), "version 20".to_owned())]);
+    assert!(matches!(at(&keyspace, 23), Err(Error::Compacted { .. })));
 
-        let keyspace = open(dir);
-        assert_eq!(at(&keyspace, 24).unwrap(), [("busy".to_owned(), "version 20".to_owned())]);
-        assert!(matches!(at(&keyspace, 23), Err(Error::Compacted { .. })));
-
-        let view = keyspace.history();
-        let kept = |key: &'static str, revision: i64| {
-            let (found, _) = view.scan(&KeyRange::single(Key::new(key).unwrap()), Revision(revision), 1).unwrap();
-            found.into_iter().next().unwrap()
-        };
-        assert_eq!(view.fetch(&kept("gone", 2)).unwrap().value, "first");
-        assert_eq!(view.fetch(&kept("gone", 3)).unwrap().value, "second");
-        assert!(kept("gone", 4).is_deletion());
-        for version in 1..=20 {
-            assert_eq!(view.fetch(&kept("busy", version + 4)).unwrap().value, format!("version {version}"));
-        }
+    let view = keyspace.history();
+    let kept = |key: &'static str, revision: i64| {
+        let (found, _) = view.scan(&KeyRange::single(Key::new(key).unwrap()), Revision(revision), 1).unwrap();
+        found.into_iter().next().unwrap()
+    };
+    assert_eq!(view.fetch(&kept("gone", 2)).unwrap().value, "first");
+    assert_eq!(view.fetch(&kept("gone", 3)).unwrap().value, "second");
+    assert!(kept("gone", 4).is_deletion());
+    for version in 1..=20 {
+        assert_eq!(view.fetch(&kept("busy", version + 4)).unwrap().value, format!("version {version}"));
     }
 }
 

@@ -38,12 +38,6 @@ async fn values_are_compressed_until_the_flag_and_a_defrag_undo_it() {
     assert_eq!(Metrics::of(&server.url()).await.value(SAVED), 0.0);
     assert_eq!(client.hash_kv(0).await.unwrap().hash(), hash);
     assert_eq!(server.run("history --prefix / -o json").unwrap(), history);
-
-    server.kill();
-    server.take_back("--compress-values=false");
-    server.start_again().await;
-    let warning = server.await_line("this start raises a format").await;
-    assert!(warning.contains("from=5 to=7"), "{warning}");
 }
 
 #[tokio::test]

@@ -33,7 +33,6 @@ mod client;
 mod columns;
 mod command_line;
 mod console;
-mod downgrade;
 mod download;
 mod error;
 mod etcd_wal;
@@ -128,8 +127,6 @@ enum ParsedCommand {
     HandBack(hand_back::HandBackArgs),
     /// Check a data directory for corruption, or salvage its data
     Verify(verify::VerifyArgs),
-    /// Prepare a data directory for an earlier release
-    Downgrade(downgrade::DowngradeArgs),
     /// Add and remove members of a cluster that runs with --rejoin
     Resize(resize::ResizeArgs),
     /// Create a certificate for mutual TLS between members
@@ -186,7 +183,6 @@ impl ParsedCommand {
             ParsedCommand::Export(command) => export::run(command).map(summarize),
             ParsedCommand::HandBack(args) => hand_back::run(args).map(summarize),
             ParsedCommand::Verify(args) => verify::run(args).map(summarize),
-            ParsedCommand::Downgrade(args) => downgrade::run(args).map(summarize),
             ParsedCommand::Resize(args) => resize::run(args).map(summarize),
             ParsedCommand::PeerCert(args) => peer_cert::run(args).map(summarize),
             ParsedCommand::Health(args) => health::run(args).map(summarize),

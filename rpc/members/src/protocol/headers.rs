@@ -1,4 +1,4 @@
-//! The parts of a greeting that came after the first release. Earlier releases ignore these headers.
+//! The parts of a greeting that travel in headers, because its packet cannot grow.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,9 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{PeerGreeting, SMALL_BYTES};
 
-/// Only 0.3.0 reads this one.
-const UNSTARTED: &str = "sternpost-to-unstarted";
-/// Lists the features of the database file that the sender reads. Without it, the sender gets a state without them.
+/// Lists the features of the database file that the sender reads. Without it, 0.8.0 would decompress a snapshot.
 const FEATURES: &str = "sternpost-features";
 const COMPRESSED_VALUES: &str = "compressed-values";
 /// These four are packets in base64.
@@ -30,9 +28,6 @@ pub struct Login {
 
 pub(crate) fn write(mut request: Builder, greeting: &PeerGreeting, login: Option<&Login>) -> Builder {
     request = request.header(FEATURES, COMPRESSED_VALUES);
-    if greeting.cluster != 0 && greeting.claim.as_ref().is_some_and(|claim| claim.expected.is_none()) {
-        request = request.header(UNSTARTED, "true");
-    }
     if let Some(claim) = &greeting.claim {
         request = request.header(CLAIM, STANDARD.encode(packet(claim)));
     }
@@ -51,7 +46,6 @@ pub(crate) fn write(mut request: Builder, greeting: &PeerGreeting, login: Option
 /// Completes the greeting of the packet. `None` if a header is malformed.
 pub(super) fn read(headers: &HeaderMap, greeting: PeerGreeting) -> Option<(PeerGreeting, Option<Login>)> {
     let greeting = PeerGreeting {
-        reads_compressed: headers.get_all(FEATURES).iter().any(|name| name == COMPRESSED_VALUES),
         claim: optional_packet(headers, CLAIM)?,
         incarnation: optional_packet(headers, INCARNATION)?,
         lease_grace: optional_packet(headers, LEASE_GRACE)?,

@@ -34,7 +34,7 @@ pub enum RejoinAnswer {
     Changed(ChangedCluster),
     /// The reason, in one line.
     Refused(String),
-    /// The same for a refusal that asking again does not change. Only for a sender with a claim.
+    /// The same for a refusal that asking again does not change.
     Forbidden(String),
 }
 
@@ -42,7 +42,7 @@ pub enum RejoinAnswer {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ChangedCluster {
     pub(crate) table: MemberTable,
-    /// The size of the snapshot that a new member fetches. Only a receiver of 0.3.0 reads it.
+    /// The size of the snapshot that a new member fetches. Nobody reads it, but 0.8.0 expects it in the packet.
     pub(crate) state_bytes: u64,
 }
 

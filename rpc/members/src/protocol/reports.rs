@@ -52,7 +52,6 @@ pub struct StateAnswer {
     pub(crate) keys: Option<u32>,
 }
 
-/// A release without backups ends the request at such a question, and goes on.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum BackupQuestion {
     /// The sender and its report. The answer is the receiver's report.

@@ -35,7 +35,7 @@ impl Node {
         let leader = member.standing().leader.ok_or("the cluster has no leader")?;
         match member.ask(leader, PeerQuestion::Backup(BackupQuestion::Now { full })).await {
             PeerAnswer::Backup(BackupAnswer::Uploaded(outcome)) => outcome,
-            _ => Err(format!("the leader {} does not answer, or runs an earlier release", member.peers.label(leader))),
+            _ => Err(format!("the leader {} does not answer", member.peers.label(leader))),
         }
     }
 }

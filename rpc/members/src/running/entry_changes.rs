@@ -15,7 +15,7 @@ use tracing::info;
 
 use super::membership::Membership;
 use crate::member_ids::{IdSeed, Role, marked};
-use crate::protocol::{ChangedCluster, EntryChange, Login, PeerGreeting, RejoinAnswer, RejoinQuestion};
+use crate::protocol::{ChangedCluster, EntryChange, Login, RejoinAnswer, RejoinQuestion};
 use crate::transport::outsider::{Occupant, Outsider};
 use rpc_auth::Passwords;
 
@@ -30,7 +30,6 @@ impl Membership {
     pub(crate) async fn answer_outsider(
         &self,
         question: RejoinQuestion,
-        greeting: &PeerGreeting,
         login: Option<Login>,
         mut origin: CallOrigin,
     ) -> RejoinAnswer {
@@ -44,10 +43,8 @@ impl Membership {
             if !matches!(self.in_time(self.keyspace.replica().caught_up()).await, Ok(Ok(()))) {
                 return RejoinAnswer::Refused(explain(ChangeRefusal::Unhealthy));
             }
-            match self.check_resize(login, &mut origin, &question.change).await {
-                Ok(()) => {}
-                Err(why) if greeting.claim.is_some() => return RejoinAnswer::Forbidden(why),
-                Err(why) => return RejoinAnswer::Refused(why),
+            if let Err(why) = self.check_resize(login, &mut origin, &question.change).await {
+                return RejoinAnswer::Forbidden(why);
             }
         }
 

@@ -77,7 +77,7 @@ impl Membership {
     async fn erase_at(&self, id: MemberId) -> Vec<String> {
         match self.ask(id, PeerQuestion::Erase).await {
             PeerAnswer::Erased(remains) => remains,
-            _ => all_files("it does not answer, or runs an earlier release"),
+            _ => all_files("it does not answer"),
         }
     }
 

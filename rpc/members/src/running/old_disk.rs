@@ -27,7 +27,7 @@ impl Membership {
         if !is_outgrown(&self.view().table) || !is_outgrown(&self.handle.store().newest_table()) {
             return false;
         }
-        // A table that 0.4.0 has forced has no higher edition than the abandoned cluster's.
+        // A table that 0.4.0 stored after `--force-new-cluster` has no higher edition than the abandoned cluster's.
         if !self.view().table.removed.is_empty() && self.cluster_report_at(&caller.peer_urls).await.is_none() {
             return false;
         }

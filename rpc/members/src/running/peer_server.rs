@@ -10,7 +10,7 @@ use cluster::{ChangeRefusal, Departure, packet};
 use futures_util::{StreamExt, stream};
 use rpc_net::edge::{SameTask, WhenWoken, origin_of};
 use rpc_net::threads::{on_own_thread, until_aligned_tick};
-use storage::Error;
+use storage::{Error, MemberId};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
@@ -40,9 +40,7 @@ impl PeerHandler for Membership {
             return packet(&PeerAnswer::NotNow).into();
         }
 
-        // A server of 0.4.0 that looks for a member entry asks for the terms.
-        let is_newcomer = greeting.cluster == 0
-            && matches!(question, PeerQuestion::Members | PeerQuestion::Rejoin(_) | PeerQuestion::Terms);
+        let is_newcomer = greeting.cluster == 0 && matches!(question, PeerQuestion::Members | PeerQuestion::Rejoin(_));
         // Initial members ask for the members before their cluster exists.
         if ![0, self.peers.own.cluster].contains(&greeting.cluster) && !matches!(question, PeerQuestion::Members) {
             self.hear_other_cluster(greeting.clone()).await;
@@ -67,9 +65,8 @@ impl PeerHandler for Membership {
             }
             (None, PeerQuestion::Rejoin(question)) => {
                 let origin = origin_of("/sternpost.Peer/ChangeMembers", &extensions);
-                packet(&PeerAnswer::Rejoin(self.answer_outsider(question, &greeting, login, origin).await)).into()
+                packet(&PeerAnswer::Rejoin(self.answer_outsider(question, login, origin).await)).into()
             }
-            (None, PeerQuestion::Probe) => packet(&PeerAnswer::Probed(self.peers.report_for(greeting.from))).into(),
             (None, PeerQuestion::Health) => {
                 let incarnation = self.peers.own.incarnation.unwrap_or_default();
                 packet(&PeerAnswer::Health(self.peers.report_for(greeting.from), self.health(), incarnation)).into()
@@ -79,8 +76,10 @@ impl PeerHandler for Membership {
                 Some(refusal) => packet(&PeerAnswer::Refused(refusal)).into(),
                 None => self.peers.messages_for(greeting.from, lane),
             },
-            (None, PeerQuestion::State) => self.state(greeting).await,
-            (None, PeerQuestion::StateBytes) => packet(&PeerAnswer::StateBytes(self.state_bytes(&greeting))).into(),
+            (None, PeerQuestion::State) => self.state(greeting.from).await,
+            (None, PeerQuestion::StateBytes) => {
+                packet(&PeerAnswer::StateBytes(self.keyspace.status().used_bytes)).into()
+            }
             (None, PeerQuestion::Adoption) => packet(&adoption_marker::answer_of_member(&self.dir).await).into(),
             (None, question) => packet(&self.answer(question).await).into(),
         }
@@ -125,8 +124,6 @@ impl Membership {
     /// Gives signs of life while it listens, so that the sender notices a connection that has died in silence.
     fn listen_and_answer(self: Arc<Self>, greeting: PeerGreeting, packets: PacketStream, reader: &SameTask) -> Body {
         let (answers, waiting) = mpsc::channel(1);
-        // An earlier release takes any answer for the end of the stream.
-        let wants_signs = greeting.claim.is_some();
 
         reader.spawn(async move {
             let signs = async {
@@ -144,7 +141,7 @@ impl Membership {
             };
             let last = tokio::select! {
                 last = self.listen(greeting.clone(), packets) => last,
-                last = WhenWoken::new(signs), if wants_signs => last,
+                last = WhenWoken::new(signs) => last,
             };
             drop(answers.send(packet(&last)).await);
         });
@@ -219,23 +216,14 @@ impl Membership {
             PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),
             PeerQuestion::Leave(id) => self.grant_leave(id).await.then_some(PeerAnswer::LeaveGranted),
             PeerQuestion::Terms => Some(PeerAnswer::Terms(TermEnds::of(self.handle.store()))),
-            PeerQuestion::Traffic => own_traffic(&self.server).await.map(PeerAnswer::Traffic),
             PeerQuestion::TrafficAndConflicts => own_traffic(&self.server).await.map(answer_with_conflicts),
             _ => None,
         };
         answer.unwrap_or(PeerAnswer::NotNow)
     }
 
-    fn state_bytes(&self, receiver: &PeerGreeting) -> u64 {
-        let decoded =
-            if receiver.reads_compressed { 0 } else { self.keyspace.maintenance().bytes_saved_by_compression() };
-        self.keyspace.status().used_bytes + decoded
-    }
-
-    async fn state(self: Arc<Self>, receiver: PeerGreeting) -> Body {
-        let to = receiver.from;
-        // An earlier release knows no signs of life.
-        let pause_max = if receiver.claim.is_some() { self.peers.silence_timeout() / 3 } else { Duration::MAX };
+    async fn state(self: Arc<Self>, to: MemberId) -> Body {
+        let pause_max = self.peers.silence_timeout() / 3;
 
         let transfer = self.handle.begin_transfer(to).await;
         let (packets, waiting) = mpsc::channel(2);
@@ -247,7 +235,7 @@ impl Membership {
                     .map_err(|error| Error::Io { doing: "sending".into(), reason: error.to_string() })
             };
             let member = self.peers.label(to);
-            match self.send_state(&receiver, send) {
+            match self.send_state(send) {
                 Ok(()) => {
                     transfer.finish();
                     info!(%member, "sent the state to a member");
@@ -263,13 +251,9 @@ impl Membership {
         }))
     }
 
-    fn send_state(&self, receiver: &PeerGreeting, send: impl Fn(PeerAnswer) -> Result<(), Error>) -> Result<(), Error> {
+    fn send_state(&self, send: impl Fn(PeerAnswer) -> Result<(), Error>) -> Result<(), Error> {
         let store = self.handle.store();
-        let mut chunks = if receiver.reads_compressed {
-            self.keyspace.replica().state_pieces(store.committed())?
-        } else {
-            self.keyspace.maintenance().plain_state_pieces(store.committed())?
-        };
+        let mut chunks = self.keyspace.replica().state_pieces(store.committed())?;
         let Some(point) = store.point_at(chunks.position()) else {
             send(PeerAnswer::NotNow)?;
             return Err(Error::WalMismatch { position: chunks.position(), reason: "it was trimmed meanwhile".into() });

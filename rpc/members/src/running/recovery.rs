@@ -28,7 +28,7 @@ pub(super) async fn finish_single_recovery(node: &SingleNode) -> Result<(), Star
         _ if keyspace.server().is_read_only() => Ok(()),
         Some(dir) if is_force_begun(dir)? => {
             report(blocking(keyspace, |keyspace| keyspace.server().force_raise()).await?.await?);
-            // Earlier releases cannot replay the raise. A full disk must not stop the start.
+            // A full disk must not stop the start.
             match blocking(keyspace, Keyspace::flush).await? {
                 Ok(()) | Err(Error::NoSpace) => spend_force(dir),
                 Err(error) => Err(error.into()),

@@ -25,9 +25,8 @@ static CHECKS: Semaphore = Semaphore::const_new(4);
 impl Membership {
     /// Asks until a member renews, and returns the TTL; 0 if there is no such lease.
     ///
-    /// A leader gives no reason for a refusal, and that of release 0.2.0 does not know the question. So
-    /// `authorized_here` joins in after a refusal of the likely leader. It catches up, and checks the caller's rights
-    /// itself.
+    /// A leader gives no reason for a refusal. So `authorized_here` joins in after a refusal of the likely leader. It
+    /// catches up, and checks the caller's rights itself.
     pub(super) async fn renew_anywhere(
         &self,
         caller: Caller,
@@ -121,7 +120,7 @@ impl Membership {
         self.check_renewal(&caller, id).await.map(|()| ttl)
     }
 
-    /// The same after all acknowledged writes. Members of release 0.6.0 pass the revision on.
+    /// The same after all acknowledged writes.
     pub(super) async fn catch_up_and_renew_for(&self, caller: Caller, id: LeaseId) -> Option<Renewal> {
         let ttl = self.renew_for(caller.clone(), id).await?;
         self.keyspace.replica().caught_up().await.ok()?;

@@ -9,7 +9,6 @@ use storage::MemberId;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::membership::Membership;
 use super::node::Node;
 use crate::protocol::{PeerAnswer, PeerQuestion};
 use rpc_state::state::ServerState;
@@ -26,14 +25,8 @@ pub struct TrafficReport {
     /// Empty if the member has never started.
     pub name: String,
     /// Unfiltered: the member that asks checks a user's rights, since the others may not know the latest ones.
-    pub traffic: Result<Vec<KeyTraffic>, NoReport>,
-}
-
-/// Why a member's traffic is missing.
-#[derive(Clone, Copy, Debug)]
-pub enum NoReport {
-    Silent,
-    OlderRelease,
+    /// `None` if the member does not answer.
+    pub traffic: Option<Vec<KeyTraffic>>,
 }
 
 pub(super) async fn own_traffic(state: &Arc<ServerState>) -> Option<Vec<KeyTraffic>> {
@@ -49,7 +42,6 @@ fn traffic_in(answer: PeerAnswer) -> Option<Vec<KeyTraffic>> {
     let joined =
         |(conflicts, row): (f64, KeyTraffic)| KeyTraffic { rates: TrafficRates { conflicts, ..row.rates }, ..row };
     match answer {
-        PeerAnswer::Traffic(rows) => Some(rows),
         PeerAnswer::TrafficAndConflicts(rows) => Some(rows.into_iter().map(joined).collect()),
         _ => None,
     }
@@ -62,28 +54,14 @@ impl Node {
         let reports = table.members.keys().map(|id| async move {
             let traffic = match self {
                 Node::Member(member) if *id != member.id() => {
-                    timeout(REPORT_TIMEOUT, member.traffic_of(*id)).await.unwrap_or(Err(NoReport::Silent))
+                    let answer = member.peers.ask(*id, &PeerQuestion::TrafficAndConflicts);
+                    timeout(REPORT_TIMEOUT, answer).await.ok().and_then(traffic_in)
                 }
-                _ => own_traffic(state).await.ok_or(NoReport::Silent),
+                _ => own_traffic(state).await,
             };
             let name = table.published(*id).map(|own| own.name.clone()).unwrap_or_default();
             TrafficReport { id: *id, name, traffic }
         });
         join_all(reports).await
-    }
-}
-
-impl Membership {
-    async fn traffic_of(&self, id: MemberId) -> Result<Vec<KeyTraffic>, NoReport> {
-        if let Some(traffic) = traffic_in(self.peers.ask(id, &PeerQuestion::TrafficAndConflicts).await) {
-            return Ok(traffic);
-        }
-        // An older release ends the request as a broken connection does, but it answers this question.
-        match self.peers.ask(id, &PeerQuestion::Members).await {
-            PeerAnswer::Members(_) => {
-                traffic_in(self.peers.ask(id, &PeerQuestion::Traffic).await).ok_or(NoReport::OlderRelease)
-            }
-            _ => Err(NoReport::Silent),
-        }
     }
 }

@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use super::bootstrap::{
     Bootstrap, Inquiry, OpenRecords, begin_force, check_alone, end_force, is_force_spent, refuse_if_quorum_answers,
 };
-use super::opening::Opening;
+use super::opening::{Opening, report_upgrades};
 use super::progress::StartStage;
 use crate::marker_file::MarkerFile;
 use crate::running::displacement::ServedKeyspace;
@@ -50,13 +50,17 @@ pub(crate) fn lock(
     metrics.peers.begin_as_member();
     metrics.peers.set_role(Role::Starting);
 
-    // The lock rewrites the directory of a single node, and a start that is refused must change nothing.
+    // The lock rewrites the directory of a single node, and upgrades an old one. A refused start must change nothing.
     if state.contents == Contents::Single {
-        check_conversion(settings)?;
+        check_alone(settings)?;
+        check_peer_urls(settings)?;
+    } else if storage::upgrade::is_due(environment.fs.as_ref(), dir) {
+        check_peer_urls(settings)?;
     }
     let clock = Arc::new(ClusterClock::new(Arc::clone(&environment.clock)));
     let environment = &Environment { clock: clock.clone(), ..environment.clone() };
     let directory = MemberDirectory::lock(dir, options.clone(), environment)?;
+    report_upgrades(directory.upgrades());
     progress.enter(StartStage::Replaying);
 
     // Fail at a port in use before anything is bootstrapped or a certificate is created. Then close the port again:
@@ -96,8 +100,6 @@ pub(crate) fn serve(
         clock.await_second_clock();
     }
     let listeners = bind(&settings)?;
-    // 0.4.0 would trust this file after a downgrade.
-    MarkerFile(Entry::Terms).remove(&dir)?;
 
     let tail_bytes = 2 * options.memtable_bytes as u64;
     let ticks = settings.election.as_micros() / (settings.heartbeat / TICKS_PER_HEARTBEAT).as_micros();
@@ -169,9 +171,8 @@ fn check_owner(records: &OpenRecords, settings: &MemberSettings) -> Result<(), S
     Ok(())
 }
 
-/// Every reason not to turn a single node into a member that can be known without its directory.
-fn check_conversion(settings: &MemberSettings) -> Result<(), StartError> {
-    check_alone(settings)?;
+/// Every reason why the peer URLs cannot be served that can be known without the directory.
+fn check_peer_urls(settings: &MemberSettings) -> Result<(), StartError> {
     if let Some(tls) = &settings.tls {
         tls.check().map_err(StartError::Refused)?;
         settings.trust.config().map_err(StartError::Refused)?;
@@ -186,6 +187,7 @@ fn bind(settings: &MemberSettings) -> Result<Vec<edge::Listener>, StartError> {
 /// Turns the last member of a cluster into a single node; with `--force-new-cluster` any member. Blocks.
 pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>) -> Result<(), StartError> {
     let directory = MemberDirectory::lock(&opening.dir, opening.options.clone(), &opening.environment)?;
+    report_upgrades(directory.upgrades());
     let OpenRecords { directory, store, own, .. } = OpenRecords::open(directory)?;
     directory.check_value_files()?;
     if let Some(settings) = settings.filter(|settings| settings.force_new_cluster)

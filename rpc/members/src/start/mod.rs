@@ -12,7 +12,6 @@
 //! a locked directory for Raft.
 
 pub mod bootstrap;
-mod default_dir;
 mod listed_etcd;
 mod member;
 mod new_entries;

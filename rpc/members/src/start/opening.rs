@@ -59,6 +59,7 @@ impl Opening {
         let builder = Keyspace::builder(&self.dir).deletion_bytes(rpc_net::memory::deletion_bytes(&self.options));
         let builder = builder.options(self.options).environment(self.environment).defer_raise();
         let keyspace = builder.open().map_err(storage::Error::from)?;
+        report_upgrades(&keyspace.status().opened.upgrades);
         keyspace.server().time_out_as_server();
         if flags.forces {
             force_once(&self.dir, found)?;
@@ -102,6 +103,13 @@ impl Opening {
         self.state.metrics.peers.set_role(Role::Leader);
         self.progress.enter(StartStage::Replaying);
         Ok(())
+    }
+}
+
+/// Logs what the open has done to the files of an earlier release.
+pub(super) fn report_upgrades(lines: &[String]) {
+    for line in lines {
+        warn!("{line}");
     }
 }
 

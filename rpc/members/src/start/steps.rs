@@ -6,15 +6,14 @@ use std::sync::Arc;
 use cluster::MemberRow;
 use cluster::start::{LogStep, StartFacts, StartFlags, StartRefusal, StartStep, next_step};
 use storage::dir::{
-    Contents, DirState, Entry, Layout, Migration, Nesting, NestingOutcome, StartBan, former_member_folder,
-    has_former_names, inspect, inspect_for, locate, remains_of_store,
+    Contents, DirState, Entry, Layout, Migration, Nesting, NestingOutcome, StartBan, former_member_folder, inspect,
+    inspect_for, locate, remains_of_store,
 };
 use storage::fs::FileSystem;
 use tokio::runtime::Handle;
 use tracing::warn;
 
 use super::bootstrap::{Bootstrap, is_force_spent};
-use super::default_dir::guard_default_dir;
 use super::member::{self, LockedMember};
 use super::new_entries::NewEntries;
 use super::opening::Opening;
@@ -63,9 +62,6 @@ pub trait EtcdSource {
 
     /// True if the user has typed that flag, and so says that there is data. An image sets it for new stores too.
     fn expects_data(&self) -> bool;
-
-    /// `NAME.sternpost`, if the data directory is etcd's default, `NAME.etcd`.
-    fn unused_default_dir(&self) -> Option<&Path>;
 
     /// True if `--wal-dir` contains a file of etcd's WAL.
     fn has_separate_wal(&self, fs: &dyn FileSystem) -> bool;
@@ -126,7 +122,6 @@ impl<'a> Start<'a> {
         let fs = Arc::clone(&self.opening.environment.fs);
         let dir = self.data_dir.clone();
         let before = inspect(fs.as_ref(), &dir);
-        let had_former_names = has_former_names(fs.as_ref(), &dir);
         let new_entries = NewEntries::missing_in(fs.as_ref(), &dir);
 
         if let (Contents::Member, Ok(settings)) = (&before.contents, &self.flags.member) {
@@ -134,10 +129,6 @@ impl<'a> Start<'a> {
         }
 
         self.take_steps(row, &before.contents).inspect_err(|error| {
-            undo_move(fs.as_ref(), &dir, &before, error);
-            if had_former_names && !needs_repair(&inspect(fs.as_ref(), &dir), error) {
-                undo_renaming(&fs, &dir);
-            }
             if matches!(error, StartError::CannotJoin(_)) {
                 new_entries.remove(fs.as_ref());
             }
@@ -147,9 +138,6 @@ impl<'a> Start<'a> {
     fn take_steps(mut self, row: MemberRow, found: &Contents) -> Result<Node, StartError> {
         let flags = self.start_flags();
         let layout = if flags.adopts { Layout::Nested } else { Layout::Flat };
-        if let Some(path) = self.adoption.unused_default_dir().filter(|_| flags.adopts) {
-            guard_default_dir(self.fs(), path);
-        }
 
         loop {
             let state = inspect_for(self.fs(), &self.data_dir, layout);
@@ -204,6 +192,8 @@ impl<'a> Start<'a> {
             StartStep::FinishMigration => {
                 if let Some(outcome) = Migration::finish_interrupted(&opening.environment.fs, dir)? {
                     self.report_move(outcome);
+                } else if let Some(line) = storage::upgrade::finish_flat_migration(self.fs(), dir)? {
+                    warn!("{line}");
                 }
             }
             StartStep::Nest => self.report_move(Nesting::of(self.fs(), dir).run()?),
@@ -266,10 +256,7 @@ impl<'a> Start<'a> {
     fn report_move(&self, outcome: NestingOutcome) {
         let folder = Entry::EtcdMember.path(&self.data_dir);
         match outcome {
-            NestingOutcome::Moved => warn!(
-                folder = %folder.display(),
-                "moved the data into this folder; to go back to 0.3.0, follow docs/operate/upgrade.md#downgrade"
-            ),
+            NestingOutcome::Moved => warn!(folder = %folder.display(), "moved the data into this folder"),
             NestingOutcome::StaysFlat(error) => warn!(
                 folder = %folder.display(),
                 %error,
@@ -341,34 +328,6 @@ impl<'a> Start<'a> {
     fn fs(&self) -> &dyn FileSystem {
         self.opening.environment.fs.as_ref()
     }
-}
-
-/// A failed start leaves a flat directory flat, so that a rollback needs only the old program.
-fn undo_move(fs: &dyn FileSystem, dir: &Path, before: &DirState, error: &StartError) {
-    let after = inspect(fs, dir);
-    let has_moved = before.is_store() && before.layout == Layout::Flat && after.layout == Layout::Nested;
-    if !has_moved || needs_repair(&after, error) {
-        return;
-    }
-
-    match Nesting::of(fs, dir).move_back() {
-        Ok(()) => warn!("the start has failed, so the data has moved back out of member/"),
-        Err(error) => warn!(%error, "the start has failed, and the data cannot move back out of member/"),
-    }
-}
-
-/// The same for the names of the files.
-fn undo_renaming(fs: &Arc<dyn FileSystem>, dir: &Path) {
-    if !has_former_names(fs.as_ref(), dir)
-        && let Err(error) = storage::downgrade(dir, fs)
-    {
-        warn!(%error, "the start has failed, and 0.5.0 will refuse the directory until `sternpost downgrade` succeeds");
-    }
-}
-
-/// Such a member may restart to repair itself, and 0.3.0 would vote without its log.
-fn needs_repair(state: &DirState, error: &StartError) -> bool {
-    state.has_lost_log || matches!(error, StartError::Defective { .. } | StartError::Departed(_))
 }
 
 fn member_settings(flags: &mut NodeFlags) -> Result<&mut MemberSettings, StartError> {

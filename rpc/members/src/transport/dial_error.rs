@@ -10,7 +10,7 @@ pub enum DialError {
          (--peer-cert-file) or expects https; see its log"
     )]
     ClosedUnanswered,
-    /// Another program answers, or a release that cannot read the question.
+    /// Another program answers.
     #[error("it is no peer URL of a Sternpost; etcd and Sternpost cannot share a cluster")]
     UnknownProtocol,
     #[error("no answer in time")]

@@ -86,9 +86,8 @@ async fn read_answers(
 ) -> Result<Infallible, DialError> {
     let mut answers = dial::answers(response.await?.map(as_body))?;
 
-    // A receiver of 0.3.0 or earlier gives no signs of life, so the first answer has no deadline.
-    let mut answer = answers.next(LARGE_BYTES).await?;
     answers.silence_max = Some(silence_max);
+    let mut answer = answers.next(LARGE_BYTES).await?;
     while matches!(answer, PeerAnswer::Listening) {
         signs.notify_one();
         answer = answers.next(LARGE_BYTES).await?;

@@ -4,7 +4,7 @@
 //!   `eager_task.rs`). The task that reads a message hands it to Raft.
 //! - A connection is dropped if it reaches another member, or if a probe fails on it.
 //! - A connection on which nothing arrives for six election timeouts, and 6 s at least, is opened anew. A snapshot
-//!   transfer then starts over. A transfer from a member of 0.3.0 or earlier waits 60 s.
+//!   transfer then starts over.
 //! - Calls use the loaded certificates, so an invalid new file breaks none.
 //! - Members keep their connections open, so an election needs no TLS handshake.
 //! - While DNS fails, calls go to a peer's last known address.

@@ -111,10 +111,6 @@ impl<'a> Outsider<'a> {
             }
             Ok(PeerAnswer::Refused(refusal)) => refusal.to_string(),
             Ok(_) => "it is no member of a cluster now".to_owned(),
-            // An earlier release ends a request that it cannot read as any other program would.
-            Err(DialError::UnknownProtocol) => {
-                "its release lacks --rejoin; upgrade it, or move the leadership with etcdctl move-leader".to_owned()
-            }
             Err(why) => why.to_string(),
         };
         Err(ChangeFailure::NotNow(of_leader(why)))

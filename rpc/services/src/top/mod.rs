@@ -10,7 +10,7 @@ mod viewer;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rpc_members::{NoReport, TrafficReport};
+use rpc_members::TrafficReport;
 use rpc_wire::pb::sternpost::v1 as pb;
 use rpc_wire::pb::sternpost::v1::activity_server::Activity;
 use rpc_wire::pb::sternpost::v1::top_member::State;
@@ -80,7 +80,7 @@ impl Activity for ActivityService {
         let build = move |context: &Context, _: &_| {
             let _turn = turn;
             let mut table = TopTable::new(&scope, request.by(), sizes.last.as_deref());
-            let traffic = reports.iter().filter_map(|report| report.traffic.as_ref().ok()).flatten();
+            let traffic = reports.iter().filter_map(|report| report.traffic.as_ref()).flatten();
             traffic.for_each(|traffic| table.add(traffic, &viewer));
             let full_store = context.config.state.metrics.space.full_store();
             Ok(pb::TopResponse {
@@ -104,10 +104,6 @@ impl Activity for ActivityService {
 }
 
 fn member(report: &TrafficReport) -> pb::TopMember {
-    let state = match report.traffic {
-        Ok(_) => State::Counted,
-        Err(NoReport::Silent) => State::Silent,
-        Err(NoReport::OlderRelease) => State::Older,
-    };
+    let state = if report.traffic.is_some() { State::Counted } else { State::Silent };
     pb::TopMember { id: report.id.0, name: report.name.clone(), state: state.into() }
 }

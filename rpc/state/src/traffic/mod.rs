@@ -48,7 +48,7 @@ pub struct TrafficRates {
     pub samples: u64,
     /// True if a kept request also stands for others.
     pub is_estimate: bool,
-    /// Release 0.3.0 lacks this field, so it travels beside the others.
+    /// The packet between members cannot grow, so this field travels beside the others.
     #[serde(skip)]
     pub conflicts: f64,
 }

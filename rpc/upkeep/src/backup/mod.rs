@@ -233,7 +233,7 @@ impl BackupWork {
                 && warned.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL)
             {
                 warned = Some(Instant::now());
-                let guess = "there is no leader, or it lacks --backup-to or runs an earlier release";
+                let guess = "there is no leader, or it lacks --backup-to";
                 let why = status.extent.failure.as_deref().unwrap_or(guess);
                 warn!(lag_seconds = status.lag.as_secs(), why, "the leader's backup is late");
             }

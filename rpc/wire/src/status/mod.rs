@@ -176,7 +176,7 @@ pub fn with_cause(mut status: Status, cause: &str) -> Status {
     status
 }
 
-/// The cause that a refusal names. etcd, and Sternpost up to 0.5.0, name none.
+/// The cause that a refusal names. etcd names none.
 pub fn cause_in(status: &Status) -> Option<String> {
     String::from_utf8(status.metadata().get_bin(CAUSE)?.to_bytes().ok()?.into()).ok()
 }

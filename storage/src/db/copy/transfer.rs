@@ -1,25 +1,24 @@
 //! The database file as a sequence of chunks, for a member that lacks the WAL up to it. The receiver gets the same
-//! rows, but with the values that lie in the WAL. If its release knows no compressed values, it gets those decoded.
-//! The rows of `kept_index` travel as rows of `index`, so every release can take them. The receiver's sweep moves them.
+//! rows, but with the values that lie in the WAL. The rows of `kept_index` travel as rows of `index`,
+//! and the receiver's sweep moves them.
 //!
 //! ```text
-//! first chunk  254 · format u32 · names of the features, as in `schema/features.rs`        (only from format 7 on)
+//! first chunk  254 · format u32 · names of the features, as in `schema/features.rs`        (only with format 7)
 //! chunk        table u8 · per row: key length u64 · key · row length u64 · row
 //! last chunk   255 · format u32 · applied · cursor · per table: rows u64 · sum of checksums u64 · kept history, if any
 //! ```
 //!
-//! The features come first, so that a receiver refuses an unknown one by its name before it meets its rows.
+//! The format is the lowest that announces the features, because a receiver of 0.8.0 computes that number and compares
+//! it. The features come first, so that a receiver refuses an unknown one by its name before it meets its rows.
 
 use std::path::Path;
 use std::sync::Arc;
 
 use super::builder::Builder;
 use super::inlining::Inlining;
-use crate::db::schema::compression::Compression;
 use crate::db::schema::features::{NAMED_FORMAT, StoredFormat};
-use crate::db::schema::layout;
 use crate::db::schema::meta::{Meta, push_applied, read_applied};
-use crate::db::schema::tables::{Sum, TableId};
+use crate::db::schema::tables::TableId;
 use crate::db::{DbReader, Feature, KeptHistory};
 use crate::fs::FileSystem;
 use crate::model::error::Error;
@@ -31,7 +30,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 const RECEIVER_CACHE_BYTES: usize = 64 << 20;
 const FEATURES: u8 = 254;
 const LAST: u8 = 255;
-/// The least format in a last chunk. Earlier releases expect it whatever the state contains.
+/// The least format in a last chunk. A receiver expects it whatever the state contains.
 const FORMAT_MIN: u32 = 5;
 
 /// The chunks of a database file at one position. Until it is dropped, it pins the pages of that state.
@@ -41,7 +40,6 @@ pub struct StatePieces {
     /// The `meta` of the rows before `inlining`.
     meta: Meta,
     inlining: Inlining,
-    is_decoded: bool,
     /// The chunk with the features, if the format has one and it is not sent yet.
     first: Option<Vec<u8>>,
     /// The number of the table, and the key at which the last chunk stopped; `None` after the end.
@@ -54,35 +52,7 @@ impl StatePieces {
         let features = reader.meta.features.with(Feature::KeptIndex, false);
         let meta = inlining.meta_of_copy(Meta { features, ..reader.meta });
         let next = Some((0, Vec::new()));
-        StatePieces { reader, meta, inlining, is_decoded: false, first: first_chunk(&meta), next }
-    }
-
-    /// The same state without the feature `compressed-values`. No chunk may have been taken.
-    pub(crate) fn decoded(self) -> StatePieces {
-        if !self.meta.compression.is_used() {
-            return self;
-        }
-        let mut meta = Meta { compression: Compression::UNUSED, ..self.meta };
-        meta.sums.set(TableId::Changes, Sum::default());
-        StatePieces { meta, is_decoded: true, first: first_chunk(&meta), ..self }
-    }
-
-    /// Fills a chunk with decoded rows of `changes`, from the revision with the key `from` on. Returns the key of the
-    /// next revision, if there is one.
-    fn push_decoded(&mut self, from: &[u8], chunk: &mut Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
-        let from = if from.is_empty() { Revision(0) } else { layout::read_change_key(from)?.main };
-        let decoded = self.reader.recoded(from, Revision(i64::MAX), false, CHUNK_BYTES)?;
-        let mut sum = self.meta.sums.of(TableId::Changes);
-        let mut reader = self.reader.files.reader();
-        for (key, row) in &decoded.rows {
-            sum.add(TableId::Changes, key, row);
-            self.inlining.pass(key, row, &mut reader, |key, row| {
-                push_row(chunk, key, row);
-                Ok(())
-            })?;
-        }
-        self.meta.sums.set(TableId::Changes, sum);
-        Ok(decoded.next.map(|main| layout::change_key(RevisionPair { main, sub: 0 }).to_vec()))
+        StatePieces { reader, meta, inlining, first: first_chunk(&meta), next }
     }
 
     /// Fills a chunk with the rows after the key `behind`. Returns the key of its last row, unless the table ends.
@@ -119,11 +89,7 @@ impl Iterator for StatePieces {
             return Some(Ok(last_chunk(&self.inlining.meta_of_copy(self.meta), self.reader.kept())));
         };
         let mut chunk = vec![table as u8];
-        let stopped = if self.is_decoded && table == TableId::Changes {
-            self.push_decoded(&behind, &mut chunk)
-        } else {
-            self.push_stored(table, &behind, &mut chunk)
-        };
+        let stopped = self.push_stored(table, &behind, &mut chunk);
         Some(stopped.map(|stopped| {
             self.next = Some(stopped.map_or((number + 1, Vec::new()), |key| (number, key)));
             chunk
@@ -140,9 +106,9 @@ fn push_row(chunk: &mut Vec<u8>, key: &[u8], row: &[u8]) {
 
 fn first_chunk(meta: &Meta) -> Option<Vec<u8>> {
     let features = meta.all_features();
-    (features.format() >= NAMED_FORMAT).then(|| {
+    (features.lowest_format() >= NAMED_FORMAT).then(|| {
         let mut chunk = vec![FEATURES];
-        chunk.extend(features.format().to_be_bytes());
+        chunk.extend(features.lowest_format().to_be_bytes());
         features.push_names(&mut chunk);
         chunk
     })
@@ -150,7 +116,7 @@ fn first_chunk(meta: &Meta) -> Option<Vec<u8>> {
 
 fn last_chunk(meta: &Meta, kept: Option<&KeptHistory>) -> Vec<u8> {
     let mut chunk = vec![LAST];
-    chunk.extend(meta.all_features().format().max(FORMAT_MIN).to_be_bytes());
+    chunk.extend(meta.all_features().lowest_format().max(FORMAT_MIN).to_be_bytes());
     push_applied(&mut chunk, &meta.applied);
     chunk.extend([meta.cursor.main.0, meta.cursor.sub].into_iter().flat_map(i64::to_be_bytes));
     chunk.extend(meta.sums.0.iter().flat_map(|sum| [sum.rows, sum.checksums]).flat_map(u64::to_be_bytes));
@@ -158,7 +124,7 @@ fn last_chunk(meta: &Meta, kept: Option<&KeptHistory>) -> Vec<u8> {
     chunk
 }
 
-/// Makes a durable the database file of the chunks. Errors: `Corrupt` if a row is wrong or missing; `NoSpace`; `Io`,
+/// Makes a durable database file of the chunks. Errors: `Corrupt` if a row is wrong or missing; `NoSpace`; `Io`,
 /// also for an unknown feature.
 pub(crate) fn receive(
     fs: &Arc<dyn FileSystem>,

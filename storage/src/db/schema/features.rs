@@ -1,13 +1,11 @@
 //! The features that a database file uses, and the format that announces them.
 //!
-//! A release must refuse a file with a feature that it does not know. The first three features each have a format
-//! number, which earlier releases understand. A file with any later feature has format 7, and lists all by name.
+//! A release must refuse a file with a feature that it does not know. So every commit writes format 7, which lists the
+//! features by name. In the earlier formats, the number itself announces them.
 //!
 //! | format | the file has |
 //! |---|---|
-//! | 1 | the first layout |
-//! | 2 | alarms that the store raised itself |
-//! | 3 | several versions of a key in a row of `index`, and values in several rows of `changes` |
+//! | 3 | no feature |
 //! | 4 | users or roles |
 //! | 5 | kept history; perhaps users |
 //! | 6 | value files; perhaps users; kept history if the row `keeps` says so |
@@ -26,7 +24,7 @@ use std::fmt;
 
 use redb::{ReadableTable, Table};
 
-use super::meta_rows::{read_row, remove_row, write_row};
+use super::meta_rows::{read_row, write_row};
 use crate::db::schema::layout::Quoted;
 use crate::model::error::Error;
 use crate::model::fields::Fields;
@@ -35,7 +33,7 @@ const PLAIN_FORMAT: u32 = 3;
 const ACCESS_FORMAT: u32 = 4;
 const KEPT_HISTORY_FORMAT: u32 = 5;
 const VALUE_FILES_FORMAT: u32 = 6;
-/// The format that lists its features by name, and the newest that this release reads.
+/// The format that lists its features by name, and the only one that this release writes.
 pub(crate) const NAMED_FORMAT: u32 = 7;
 
 /// Something in a database file that a release must know before it may open the file.
@@ -88,8 +86,8 @@ impl Feature {
         }
     }
 
-    /// The format of a file whose newest feature this is.
-    fn format(self) -> u32 {
+    /// The first format that could announce this feature.
+    fn first_format(self) -> u32 {
         match self {
             Feature::Access => ACCESS_FORMAT,
             Feature::KeptHistory => KEPT_HISTORY_FORMAT,
@@ -136,23 +134,15 @@ impl Features {
         Feature::ALL.iter().copied().filter(move |feature| self.has(*feature))
     }
 
-    /// The lowest format that announces these features.
-    pub(crate) fn format(self) -> u32 {
-        self.iter().map(Feature::format).max().unwrap_or(PLAIN_FORMAT)
+    /// The lowest format that announces these features. Members of 0.8.0 expect that number in a transfer.
+    pub(crate) fn lowest_format(self) -> u32 {
+        self.iter().map(Feature::first_format).max().unwrap_or(PLAIN_FORMAT)
     }
 
     /// Writes the rows of `meta` that announce these features.
     pub(crate) fn write(self, table: &mut Table<'_, &'static [u8], &'static [u8]>) -> Result<(), Error> {
-        let format = self.format();
-        write_row(table, "format", |out| out.extend(format.to_be_bytes()))?;
-        if format == VALUE_FILES_FORMAT {
-            write_row(table, "keeps", |out| out.push(self.has(Feature::KeptHistory).into()))?;
-        }
-        if format == NAMED_FORMAT {
-            write_row(table, "features", |out| self.push_names(out))
-        } else {
-            remove_row(table, "features")
-        }
+        write_row(table, "format", |out| out.extend(NAMED_FORMAT.to_be_bytes()))?;
+        write_row(table, "features", |out| self.push_names(out))
     }
 
     pub(crate) fn push_names(self, out: &mut Vec<u8>) {
@@ -185,7 +175,7 @@ impl StoredFormat {
         let number = read_row(table, "format", |fields| fields.u32())?;
         let only = |feature| Features::NONE.with(feature, true);
         let known = match number {
-            0 => return Err(Error::corrupt("meta", "format 0 never existed")),
+            0..=2 => return Err(Error::corrupt("meta", format!("no release wrote format {number}"))),
             ACCESS_FORMAT => only(Feature::Access),
             KEPT_HISTORY_FORMAT => only(Feature::KeptHistory),
             VALUE_FILES_FORMAT => {

@@ -81,8 +81,7 @@ impl Meta {
             .with(Feature::CompressedValues, self.compression.is_used())
     }
 
-    /// Writes all fields. The format number is the lowest that announces the features in use, so that as many earlier
-    /// releases as possible can open the file.
+    /// Writes all fields.
     pub(crate) fn write(&self, txn: &WriteTransaction) -> Result<(), Error> {
         let table = &mut txn.open_table(META).in_table("meta")?;
         self.all_features().write(table)?;

@@ -1,4 +1,4 @@
-//! Each set of features has its format, every kind of copy keeps it, and an unknown feature is refused by name.
+//! Each set of features has its rows, every kind of copy keeps it, and an unknown feature is refused by name.
 
 use std::collections::BTreeMap;
 
@@ -30,28 +30,21 @@ fn announce(db: &Db, features: Features) {
 fn each_set_of_features_is_these_rows_and_comes_back() {
     use Feature::{Access, KeptHistory, MemberValueFiles, Trial, ValueFiles};
     let all_names = b"\0\0\0\x06access\0\0\0\x0ckept-history\0\0\0\x0bvalue-files\0\0\0\x05trial";
-    for (features, format, more) in [
-        (set(&[]), 3, None),
-        (set(&[Access]), 4, None),
-        (set(&[KeptHistory]), 5, None),
-        (set(&[Access, KeptHistory]), 5, None),
-        (set(&[ValueFiles]), 6, Some(("keeps", &[0][..]))),
-        (set(&[Access, ValueFiles]), 6, Some(("keeps", &[0]))),
-        (set(&[KeptHistory, ValueFiles]), 6, Some(("keeps", &[1]))),
-        (set(&[Access, KeptHistory, ValueFiles]), 6, Some(("keeps", &[1]))),
-        (set(&[MemberValueFiles]), 7, Some(("features", b"\0\0\0\x12member-value-files"))),
-        (set(&[Trial]), 7, Some(("features", b"\0\0\0\x05trial"))),
-        (set(&[Access, KeptHistory, ValueFiles, Trial]), 7, Some(("features", all_names))),
+    for (features, names, in_transfer) in [
+        (set(&[]), &b""[..], 3),
+        (set(&[Access]), b"\0\0\0\x06access", 4),
+        (set(&[KeptHistory]), b"\0\0\0\x0ckept-history", 5),
+        (set(&[ValueFiles]), b"\0\0\0\x0bvalue-files", 6),
+        (set(&[MemberValueFiles]), b"\0\0\0\x12member-value-files", 7),
+        (set(&[Access, KeptHistory, ValueFiles, Trial]), all_names, 7),
     ] {
         let db = new_db(&MemoryDisk::new());
         announce(&db, features);
-        let mut expected = BTreeMap::from([("format", vec![0, 0, 0, format])]);
-        expected.extend(more.map(|(name, payload)| (name, payload.to_vec())));
-        assert_eq!(announcement(&db), expected, "{features}");
+        assert_eq!(announcement(&db), BTreeMap::from([("format", vec![0, 0, 0, 7]), ("features", names.to_vec())]));
+        assert_eq!(features.lowest_format(), in_transfer);
+
         let table = db.database.begin_read().unwrap().open_table(tables::META).unwrap();
-        let read = StoredFormat::read(&table).unwrap().features("reading").unwrap();
-        // The sums tell whether there are users.
-        assert_eq!(read.with(Access, false), features.with(Access, false));
+        assert_eq!(StoredFormat::read(&table).unwrap().features("reading"), Ok(features));
     }
 }
 
@@ -144,7 +137,6 @@ fn a_named_feature_outlives_flush_defragmentation_transfer_and_salvage() {
     let both = [Feature::KeptHistory, Feature::Trial];
     directory.check("/data/base.redb", &both);
     assert_eq!(directory.verify().unwrap().damage, []);
-    assert_eq!(Keyspace::older_formats(Path::new("/data"), &directory.environment), []);
 
     let keyspace = directory.open("/data").unwrap();
     keyspace.defragment().wait().unwrap();
@@ -161,11 +153,10 @@ fn a_named_feature_outlives_flush_defragmentation_transfer_and_salvage() {
 }
 
 #[test]
-fn a_file_returns_to_its_old_format_when_the_feature_goes() {
+fn a_transfer_without_a_named_feature_has_the_format_that_0_8_0_expects() {
     let directory = TrialDirectory::new();
     let db = directory.db("/data/base.redb");
     set_trial(&db, false);
-    assert_eq!(announcement(&db), BTreeMap::from([("format", vec![0, 0, 0, 5])]));
     drop(db);
     let chunks = directory.chunks();
     assert_eq!(chunks[0][0], TableId::Index as u8);

@@ -72,7 +72,7 @@ fn a_newer_format_is_refused_with_both_numbers_and_not_touched() {
 
 #[test]
 fn the_format_before_is_read_and_becomes_this_one() {
-    let older = layout::seal(b"format", |out| out.extend(1_u32.to_be_bytes()));
+    let older = layout::seal(b"format", |out| out.extend(3_u32.to_be_bytes()));
     let disk =
         altered(|txn| drop(txn.open_table(tables::META).unwrap().insert(&b"format"[..], older.as_slice()).unwrap()));
     let format = |db: &Db| {
@@ -81,9 +81,9 @@ fn the_format_before_is_read_and_becomes_this_one() {
         layout::unseal("meta", b"format", row.value()).unwrap().u32().unwrap()
     };
     let db = reopen(&disk);
-    assert_eq!(format(&db), 1);
-    db.commit(|txn, meta| meta.write(txn.redb).map(|()| (*meta, ()))).unwrap();
     assert_eq!(format(&db), 3);
+    db.commit(|txn, meta| meta.write(txn.redb).map(|()| (*meta, ()))).unwrap();
+    assert_eq!(format(&db), 7);
     db.reader().unwrap().verify().unwrap();
 }
 

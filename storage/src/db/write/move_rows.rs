@@ -3,12 +3,9 @@
 //! A move changes no row, so the sums, the counts and a running scrub do not learn of it.
 
 use std::ops::Bound;
-use std::path::Path;
-use std::sync::Arc;
 
-use redb::{ReadableTable, ReadableTableMetadata, Table};
+use redb::{ReadableTable, Table};
 
-use super::commit_size::commit_bytes;
 use super::sweep::Visit;
 use crate::db::file::errors::InTable;
 use crate::db::read::scan::SEEK_AFTER_ROWS;
@@ -17,10 +14,9 @@ use crate::db::schema::layout::{self, Row};
 use crate::db::schema::meta::Meta;
 use crate::db::schema::sorted_insert::{insert_sorted, long_run_rows};
 use crate::db::schema::tables::{KEPT_INDEX, TableId};
-use crate::db::schema::transaction::{self, DbTxn};
+use crate::db::schema::transaction::DbTxn;
 use crate::db::usage::scattered_bytes;
-use crate::db::{Db, Feature, open};
-use crate::fs::FileSystem;
+use crate::db::{Db, Feature};
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
 
@@ -28,8 +24,6 @@ use crate::model::types::{Revision, RevisionPair};
 const RESERVE_BYTES: u64 = 32 << 20;
 /// The bytes of moving rows that are in memory at once.
 const BATCH_BYTES: usize = 512 << 10;
-/// The cache of a merge. Each of its commits changes few pages twice.
-const MERGE_CACHE_BYTES: usize = 32 << 20;
 
 type IndexTable<'t> = Table<'t, &'static [u8], &'static [u8]>;
 
@@ -220,22 +214,6 @@ fn move_runs(moves: &Moves, from: &mut IndexTable<'_>, to: &mut IndexTable<'_>) 
     insert_sorted(to, "index", &batch)
 }
 
-/// Moves all rows of `kept_index` back to `index`, so that release 0.7.0 opens the file. No process may have it open.
-/// Returns the number of rows. After an interruption the file is valid, and another call moves the rest. Errors:
-/// `NoSpace`, `Corrupt`, `Io`.
-pub(crate) fn merge_kept_index(fs: &Arc<dyn FileSystem>, file: &Path) -> Result<u64, Error> {
-    if !open::stored_features(fs, file)?.has(Feature::KeptIndex) {
-        return Ok(0);
-    }
-
-    let db = Db::open(fs, file, MERGE_CACHE_BYTES)?;
-    let mut rows = 0;
-    while db.meta().features.has(Feature::KeptIndex) {
-        rows += db.merge_step().map_err(|error| db.named(error)).inspect_err(|_| db.halt())?;
-    }
-    open::close(db).map(|()| rows)
-}
-
 impl Db {
     /// Plans the moves of a commit whose other work takes `taken_bytes` of the disk. Errors: `Io`.
     pub(in crate::db) fn plan_moves(
@@ -245,36 +223,6 @@ impl Db {
     ) -> Result<MovePlan, Error> {
         let spare_bytes = self.free_bytes()?.saturating_sub(taken_bytes + RESERVE_BYTES);
         Ok(MovePlan { spare_bytes, file_bytes: self.size_bytes(), ending_no_row })
-    }
-
-    /// Moves the first rows of `kept_index` back, in one durable commit. They are the newest of their keys.
-    fn merge_step(&self) -> Result<u64, Error> {
-        let _commit = self.guard.begin_commit()?;
-        let mut meta = *self.meta();
-        let rows = transaction::durably(&self.database, |txn| {
-            let mut index = txn.open_table(TableId::Index.definition()).in_table("index")?;
-            let mut kept = txn.open_table(KEPT_INDEX).in_table("index")?;
-
-            let mut moves = Moves::default();
-            for row in kept.iter().in_table("index")? {
-                let (key, row) = row.in_table("index")?;
-                moves.add((key.value(), row.value()), true);
-                if moves.bytes >= commit_bytes(self.cache_bytes) as u64 {
-                    break;
-                }
-            }
-            let worst = moves.worst_bytes(&index, self.size_bytes())?;
-            open::reserve(&self.fs, &self.file, &self.backend, worst)?;
-            move_runs(&moves, &mut kept, &mut index)?;
-
-            if kept.is_empty().in_table("index")? {
-                meta.features = meta.features.with(Feature::KeptIndex, false);
-                meta.moved_upto = Revision(0);
-            }
-            meta.write(txn).map(|()| moves.rows as u64)
-        })?;
-        *self.meta() = meta;
-        Ok(rows)
     }
 }
 

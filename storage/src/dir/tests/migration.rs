@@ -15,6 +15,7 @@ fn ours() -> Files {
 /// As a start with `--adopt-etcd-data`.
 fn start(disk: &SimFs, fs: &Arc<dyn FileSystem>) -> Result<(), Box<dyn std::error::Error>> {
     Migration::finish_interrupted(fs, dir())?;
+    crate::upgrade::finish_flat_migration(fs.as_ref(), dir())?;
     if state(disk).etcd == EtcdFolder::Database {
         // `HookedFs` removes no folder.
         Migration::lock(&shared(disk), dir())?.clear()?;

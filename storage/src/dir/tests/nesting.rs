@@ -45,7 +45,7 @@ fn the_move_survives_a_power_cut_at_every_step() {
             } else if has("member/identity") {
                 assert!(holds(&disk, &after));
             } else {
-                assert!(has("member/snap"), "0.3.0 would take the directory for a damaged one of its own");
+                assert!(has("member/snap"), "etcd would start empty");
                 assert!(matches!(state(&disk).contents, Contents::Unreadable(_)));
                 pending += 1;
             }
@@ -76,20 +76,6 @@ fn a_move_that_cannot_end_is_undone() {
             start(&disk).unwrap();
             assert_eq!(without_lock(files_on(&disk)), without_lock(nested("member", &ours())));
         }
-    }
-}
-
-#[test]
-fn the_move_back_survives_a_power_cut_at_every_step() {
-    let moved = nested("member", &ours());
-    let disks = interruptions(&disk_with(&moved), |disk| Nesting::of(disk, dir()).move_back().is_ok());
-    assert!(holds(disks.last().unwrap(), &without_lock(ours())));
-
-    for disk in disks {
-        assert!(disk.contents(dir().join("identity")).is_none() || holds(&disk, &without_lock(ours())));
-
-        start(&disk).unwrap();
-        assert_eq!(without_lock(files_on(&disk)), without_lock(moved.clone()));
     }
 }
 

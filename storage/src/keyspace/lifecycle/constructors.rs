@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use crate::dir::Contents;
 use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
 use crate::keyspace::library::key_turns::KeyTurns;
 use crate::keyspace::lifecycle::open::{self, Opened};
@@ -16,6 +15,18 @@ use crate::model::error::Error;
 use crate::model::options::{Environment, Options};
 use crate::mvcc::apply::command::COMMAND_BYTES_MAX;
 use crate::wal::Wal;
+
+/// Opens the keyspace in `dir` on a WAL that is not in the directory: shared with others, or simulated. Errors: as
+/// [`Keyspace::open`].
+pub fn open_with_wal(
+    dir: &Path,
+    options: Options,
+    environment: Environment,
+    wal: Box<dyn Wal>,
+) -> Result<Keyspace, Error> {
+    let opened = open::open_with_wal(dir, &options, &environment, wal)?;
+    Ok(Keyspace::new(opened, &environment))
+}
 
 impl Keyspace {
     /// Opens the keyspace in `dir`. Creates it if `dir` is missing, or contains no store's data. [`Keyspace::builder`]
@@ -29,25 +40,6 @@ impl Keyspace {
         let keyspace = Keyspace::new(opened, &environment);
         keyspace.server().finish_recovery()?;
         Ok(keyspace)
-    }
-
-    /// True if `open` would create a keyspace in `dir`: the directory is missing, contains no store's data, or has an
-    /// unfinished creation. Changes nothing. Errors: `Io`, `Corrupt`.
-    pub fn is_new(dir: &Path, environment: &Environment) -> Result<bool, Error> {
-        Ok(Contents::read(environment.fs.as_ref(), dir)?.is_new())
-    }
-
-    /// Opens the keyspace in `dir` on a log that is not in the directory: shared with others, or simulated. Errors: as
-    /// `open`.
-    #[doc(hidden)]
-    pub fn open_with_wal(
-        dir: &Path,
-        options: Options,
-        environment: Environment,
-        wal: Box<dyn Wal>,
-    ) -> Result<Keyspace, Error> {
-        let opened = open::open_with_wal(dir, &options, &environment, wal)?;
-        Ok(Keyspace::new(opened, &environment))
     }
 
     pub(in crate::keyspace) fn new(opened: Opened, environment: &Environment) -> Keyspace {

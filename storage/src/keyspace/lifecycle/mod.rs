@@ -11,8 +11,7 @@
 
 pub(crate) mod builder;
 mod close;
-mod constructors;
-pub(crate) mod formats;
+pub(crate) mod constructors;
 pub(crate) mod monitor;
 pub(crate) mod open;
 pub(crate) mod open_error;

@@ -1,6 +1,6 @@
 //! Opens a keyspace: locks the directory, opens the WAL and the database file, and replays unflushed frames.
 //!
-//! The repairs of log and the database file wait until the replay has succeeded, so a refused start changes no byte.
+//! The repairs of the WAL and the database file wait until the replay has succeeded, so a refused start changes no byte.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -34,6 +34,7 @@ use crate::model::reply::OpenReport;
 use crate::model::types::{Digest, Position, WriterId};
 use crate::mvcc::apply::State;
 use crate::mvcc::read::Sources;
+use crate::upgrade;
 use crate::wal::frame::MAX_FRAME_LEN;
 use crate::wal::{LocalWal, Wal, WalScrub, frames};
 
@@ -70,16 +71,30 @@ pub(crate) fn open(
     environment: &Environment,
 ) -> Result<Opened, Error> {
     let mut directory = Directory::open(&environment.fs, path, environment.entropy.as_ref())?;
-    let plain = &environment.fs;
     let (ballast, environment) = ballast(&directory, options, environment)?;
-    let had_former_names = directory.end_file().is_none();
-    let renamed = directory.take_current_names(&environment.fs);
-    let opened = renamed.and_then(|()| open_locked(directory, ballast, (options, deletion_bytes), &environment));
-    if opened.is_err() && had_former_names {
-        // The previous release may be the way out. The error of the start says more than a second one.
-        drop(Directory::lock_complete(plain, path).and_then(|mut directory| directory.take_former_names()));
+    if upgrade::is_due(environment.fs.as_ref(), directory.path()) {
+        rehearse(&directory, &environment.fs, options)?;
     }
-    opened
+    let upgrades = upgrade::run(&mut directory, environment.fs.as_ref())?;
+
+    let mut opened = open_locked(directory, ballast, (options, deletion_bytes), &environment)?;
+    opened.report.upgrades = upgrades;
+    Ok(opened)
+}
+
+/// Reads all that a start reads, and changes nothing. The release that wrote a directory may be the way out of a
+/// refusal, so the refusal must come before the upgrade.
+fn rehearse(directory: &Directory, fs: &Arc<dyn FileSystem>, options: &Options) -> Result<(), Error> {
+    let (mut wal, db) = open_existing(directory, fs, options)?;
+    let replayed = check(&db, &mut wal).and_then(|(mut state, reader)| {
+        db.review_verdict()?;
+        on_a_large_stack(|| replay::in_memory(&mut state, &Sources::of_db(reader), &mut wal))?
+            .map_err(|error| db.explained(error))
+    });
+
+    db.halt();
+    directory.forget_repairs();
+    replayed
 }
 
 fn open_locked(
@@ -98,19 +113,10 @@ fn open_locked(
         directory.complete()?;
         (wal, db)
     } else {
-        failpoint!(OpenWal, |error| Err(error));
-        let mut wal =
-            open_wal(&directory, fs, options.segment_bytes).map_err(|error| wal_end::explain(fs, &directory, error))?;
-        wal_end::check(fs, &directory, &mut wal)?;
-        failpoint!(OpenDb, |error| Err(error));
-        (wal, open_db(&directory, fs, options)?)
+        open_existing(&directory, fs, options)?
     };
     let wal_bytes_read = wal.bytes_read();
     let damage = wal.recovery().damage.clone();
-    if !damage.is_empty() {
-        let reach = db.reader().and_then(|snapshot| wal.check_reach(|segment| snapshot.last_value_in(segment)));
-        reach.inspect_err(|_| db.halt())?;
-    }
 
     let meters = Meters::default();
     let wal = wal.timed(environment.clock.clone(), meters.wal.clone()).keeping(db.value_files());
@@ -122,6 +128,22 @@ fn open_locked(
     opened.report.created = created;
     opened.report.damage = damage;
     Ok(opened)
+}
+
+/// Opens the WAL and the database file of a complete directory. Their repairs wait in `directory`.
+fn open_existing(directory: &Directory, fs: &Arc<dyn FileSystem>, options: &Options) -> Result<(LocalWal, Db), Error> {
+    failpoint!(OpenWal, |error| Err(error));
+    let mut wal =
+        open_wal(directory, fs, options.segment_bytes).map_err(|error| wal_end::explain(fs, directory, error))?;
+    wal_end::check(fs, directory, &mut wal)?;
+
+    failpoint!(OpenDb, |error| Err(error));
+    let db = open_db(directory, fs, options)?;
+    if !wal.recovery().damage.is_empty() {
+        let reach = db.reader().and_then(|snapshot| wal.check_reach(|segment| snapshot.last_value_in(segment)));
+        reach.inspect_err(|_| db.halt())?;
+    }
+    Ok((wal, db))
 }
 
 /// Opens the directory's own log. Tolerates corruption in flushed frames; reads the position of the database file only
@@ -205,7 +227,7 @@ pub(crate) fn start(
     let (mut state, snapshot) = match check(&db, wal.as_mut()) {
         Ok(checked) => checked,
         Err(error) => {
-            // A refused the database file must stay unchanged, so prevent the commit that redb makes on drop.
+            // A refused database file must stay unchanged, so prevent the commit that redb makes on drop.
             db.halt();
             return Err(error);
         }
@@ -368,8 +390,8 @@ impl Threads {
             |shared| {
                 shared.test_turns.end();
                 let error = shared.over().unwrap_or(Error::Stopped);
-                shared.scrubs.answer_all(&Err(error.clone()));
-                shared.defragmentations.answer_all(&Err(error));
+                shared.requests.scrubs.answer_all(&Err(error.clone()));
+                shared.requests.defragmentations.answer_all(&Err(error));
             },
         )?);
         let monitor = self.monitor.clone();

@@ -1,18 +1,15 @@
 //! Turns the compression of stored values on and off, and tells what it saves.
 
-use crate::db::copy::transfer::StatePieces;
 use crate::keyspace::Keyspace;
 use crate::keyspace::handles::MaintenanceHandle;
 use crate::model::error::Error;
-use crate::model::types::Position;
 
 impl Keyspace {
     /// Compresses values from now on, or stops that. With it, kept history stores an old version as a delta
     /// from the next one. No answer changes, and the limits for data and kept history count the stored bytes.
     ///
     /// A new directory does not compress, an imported or restored one does. The directory stores the setting, and the
-    /// next [`Keyspace::defragment`] applies it to the older values too. Releases without the feature
-    /// `compressed-values` open the directory only after that has been done with `false`.
+    /// next [`Keyspace::defragment`] applies it to the older values too.
     ///
     /// Blocks until the setting is durable. Errors: `NoSpace`, and the setting takes effect once there is space; the
     /// error that ended the keyspace.
@@ -36,10 +33,5 @@ impl MaintenanceHandle<'_> {
     /// The bytes by which the values in the database file are smaller than they were written.
     pub fn bytes_saved_by_compression(self) -> u64 {
         self.0.inner.shared.published().sources.db.compression().bytes.saved()
-    }
-
-    /// As `state_pieces`, with all values decoded: for a member without the feature `compressed-values`.
-    pub fn plain_state_pieces(self, position: Position) -> Result<StatePieces, Error> {
-        self.0.replica().state_pieces(position).map(StatePieces::decoded)
     }
 }

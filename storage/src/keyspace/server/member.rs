@@ -27,6 +27,7 @@ use crate::model::types::{Digest, MemberId, Position, WriterId};
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::recovery::RecoveredState;
 use crate::mvcc::apply::{State, raise};
+use crate::upgrade;
 use crate::wal::{LocalWal, TERM_WRITER, ValueFiles, Wal};
 
 impl ReplicaHandle<'_> {
@@ -88,6 +89,7 @@ pub struct MemberDirectory {
     /// The database file is corrupt, and stays until `receive` has its successor.
     is_file_overlooked: AtomicBool,
     deletion_bytes: usize,
+    upgrades: Vec<String>,
 }
 
 impl MemberDirectory {
@@ -102,6 +104,7 @@ impl MemberDirectory {
             value_files,
             is_file_overlooked: AtomicBool::new(false),
             deletion_bytes: DELETION_BYTES_DEFAULT,
+            upgrades: Vec::new(),
         }
     }
 
@@ -118,20 +121,23 @@ impl MemberDirectory {
 
     /// Locks a directory: a new one, a member's, or that of a single node, which is flushed first.
     pub fn lock(dir: &Path, options: Options, environment: &Environment) -> Result<MemberDirectory, Error> {
-        if !Keyspace::is_new(dir, environment)? && !MemberDirectory::exists(dir, environment)? {
+        let mut upgrades = Vec::new();
+        let contents = Contents::read(environment.fs.as_ref(), dir)?;
+        if !contents.is_new() && contents != Contents::Member {
             // A lease may expire meanwhile, and only the memory in `options` is known to exist.
             let single = Keyspace::builder(dir).options(options.clone()).deletion_bytes(options.memtable_bytes);
-            single.environment(environment.clone()).defer_raise().open()?.close_flushed()?;
+            let single = single.environment(environment.clone()).defer_raise().open()?;
+            upgrades.clone_from(&single.inner.opened.upgrades);
+            single.close_flushed()?;
         }
+
         let mut directory = Directory::open_any(&environment.fs, dir, environment.entropy.as_ref())?;
         directory.clear_unused_wal()?;
         let (ballast, environment) = open::ballast(&directory, &options, environment)?;
-        // A directory with a WAL that will be refused stays as the previous release has left it.
-        if directory.end_file().is_some()
-            || LocalWal::open_read_only(Arc::clone(&environment.fs), &directory.wal(), directory.identity.wal).is_ok()
-        {
-            directory.take_current_names(&environment.fs)?;
+        if !would_refuse_before_upgrade(&directory, &environment)? {
+            upgrades.extend(upgrade::run(&mut directory, environment.fs.as_ref())?);
         }
+
         if !directory.fresh && !directory.identity.replicated {
             // The log is about to be deleted.
             let db = Db::open(&environment.fs, &directory.db(), options.cache_bytes)?;
@@ -139,7 +145,12 @@ impl MemberDirectory {
             db.halt();
             relocated?;
         }
-        Ok(MemberDirectory::new(directory, ballast, environment, options))
+        Ok(MemberDirectory { upgrades, ..MemberDirectory::new(directory, ballast, environment, options) })
+    }
+
+    /// A line for each step of `lock` that converted files of an earlier release.
+    pub fn upgrades(&self) -> &[String] {
+        &self.upgrades
     }
 
     /// Locks a directory that an import or a restore has filled, and that no keyspace has opened since. Clears its
@@ -352,6 +363,20 @@ impl Keyspace {
         self.close()?;
         let head = self.inner.shared.published();
         if head.sources.db.applied().position == head.position { Ok(()) } else { Err(Error::NoSpace) }
+    }
+}
+
+/// True if the directory is due for an upgrade, and `open_records` will refuse its WAL. It then stays as its release
+/// has left it. Errors: `Io`.
+fn would_refuse_before_upgrade(directory: &Directory, environment: &Environment) -> Result<bool, Error> {
+    if !upgrade::is_due(environment.fs.as_ref(), directory.path()) {
+        return Ok(false);
+    }
+
+    match LocalWal::open_read_only(Arc::clone(&environment.fs), &directory.wal(), directory.identity.wal) {
+        Ok(_) => Ok(false),
+        Err(Error::Corrupt { .. } | Error::WalMismatch { .. }) => Ok(true),
+        Err(error) => Err(error),
     }
 }
 

@@ -3,8 +3,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::blocks::{self, BlockFile};
-use super::contents::{FileContents, SnapshotInfo, wrong};
+use super::contents::FileContents;
 use super::etcd::{EtcdFile, HashCheck, wal};
 use crate::engine::fingerprints::access_checksum;
 use crate::fs::{FileSystem, HeldLock, OpenMode};
@@ -13,9 +12,11 @@ use crate::model::change::Change;
 use crate::model::error::Error;
 use crate::model::options::{Environment, Options};
 use crate::model::request::AlarmKind;
+use crate::model::snapshot::{SnapshotInfo, wrong};
 use crate::model::types::{Digest, Revision};
 use crate::offline::import::{Import, ImportReport};
 use crate::shell::quoted_path;
+use crate::upgrade::snapshot::BlockFile;
 
 /// A snapshot of any release, or of etcd 3.4 to 3.7, that was read and checked from the first byte to the last. Memory:
 /// the leases, alarms, users and roles.
@@ -100,8 +101,9 @@ impl SnapshotFile {
             file.read_at(0, &mut magic).map_err(|error| Error::io(&doing, &error))?;
         }
         let mut pending_hash = None;
-        let checked = if magic == blocks::MAGIC {
-            BlockFile::check(file, len, skip_hash_check).map(|(file, contents)| (FormatReader::Blocks(file), contents))
+        let checked = if magic == BlockFile::MAGIC {
+            BlockFile::check(file, len, skip_hash_check)
+                .map(|(file, contents)| (FormatReader::Blocks(file), contents.into()))
         } else if due == HashDue::AtRestore {
             EtcdFile::check_entries(file, len, skip_hash_check).map(|(file, contents, hash)| {
                 pending_hash = Some((hash, path.to_owned()));

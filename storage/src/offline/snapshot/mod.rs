@@ -1,8 +1,7 @@
 //! Saves and restores snapshots. A snapshot is etcd's database file (bbolt) at one revision, followed by a SHA-256.
 //!
-//! `bolt` has the pages of that file, `etcd` its buckets. `blocks` reads the snapshots of version 0.1.
+//! `bolt` has the pages of that file, `etcd` its buckets. `upgrade/snapshot` reads the format before that.
 
-mod blocks;
 mod bolt;
 mod closed;
 mod contents;
@@ -13,7 +12,6 @@ mod save;
 mod stopped_etcd;
 
 pub use closed::StoppedMember;
-pub use contents::SnapshotInfo;
 pub use etcd::size::estimate_import;
 pub use etcd::wal_frames::{RecordFault, push_wal_frame, visit_wal};
 pub use file::SnapshotFile;

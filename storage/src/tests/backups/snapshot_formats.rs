@@ -92,8 +92,8 @@ fn numbers(numbers: &[i64]) -> Vec<u8> {
     numbers.iter().flat_map(|number| number.to_le_bytes()).collect()
 }
 
-/// A snapshot as the first format has it, of one lease, a put and a deletion.
-fn first_format() -> Vec<u8> {
+/// A snapshot as 0.1.0 wrote it, of one lease, a put and a deletion.
+fn file_of_blocks() -> Vec<u8> {
     let change = |main: i64, kind: u8, key: &[u8], value: &[u8], fields: &[i64]| {
         let lens = [key.len() as u32, value.len() as u32].map(u32::to_le_bytes).concat();
         [numbers(&[main, 0]), vec![kind], lens, numbers(fields), key.to_vec(), value.to_vec()].concat()
@@ -105,8 +105,8 @@ fn first_format() -> Vec<u8> {
         change(4, 0, b"b", b"", &[0; 3]),
     ];
     let sum = |memtables: &[Vec<u8>]| memtables.iter().map(|bytes| i64::from(crc32fast::hash(bytes))).sum::<i64>();
-    let end = [-1, 1, 3, 1, 9, sum(std::slice::from_ref(&lease)), sum(&changes)];
-    let mut bytes = [b"STERNSNP".to_vec(), 1_u32.to_le_bytes().to_vec()].concat();
+    let end = [-1, 1, 3, 1, 9, sum(std::slice::from_ref(&lease)), sum(&changes), 0, 0, 0, 0];
+    let mut bytes = [b"STERNSNP".to_vec(), 2_u32.to_le_bytes().to_vec()].concat();
     bytes.extend(block(1, 0, &numbers(&[0x55, 4, EPOCH_MS as i64])));
     bytes.extend(block(2, 1, &lease));
     bytes.extend(block(3, 2, &changes.concat()));
@@ -117,8 +117,8 @@ fn first_format() -> Vec<u8> {
 }
 
 #[test]
-fn the_first_format_is_read_and_has_neither_alarms_nor_marks() {
-    let machine = machine_with(&first_format(), 1);
+fn a_file_of_blocks_is_read_in_format_2_and_in_no_other() {
+    let machine = machine_with(&file_of_blocks(), 1);
     let info = *opened(&machine).unwrap().info();
     assert_eq!((info.cluster, info.revision, info.compacted), (0x55, Revision(4), Revision(-1)));
     assert_eq!((info.keys, info.versions, info.leases, info.alarms, info.marks), (1, 3, 1, 0, 0));
@@ -128,13 +128,10 @@ fn the_first_format_is_read_and_has_neither_alarms_nor_marks() {
     assert_eq!((get(&keyspace, "b"), keyspace.leases()), (None, vec![LeaseId(7)]));
     assert_eq!(history(&keyspace, 2).len(), 3);
     keyspace.verify().unwrap();
-    // Nor may it have blocks that only came later.
-    let mut later = first_format();
-    let at = later.len() - 32;
-    let mark = block(6, 3, &numbers(&[EPOCH_MS as i64, 2]));
-    later.splice(at - 512..at, mark);
-    let text = opened(&machine_with(&later, 2)).unwrap_err().to_string();
-    assert!(text.contains("snapshot"), "{text}");
+
+    let unreleased = [&b"STERNSNP"[..], &1_u32.to_le_bytes(), &[0; 1000]].concat();
+    let text = opened(&machine_with(&unreleased, 2)).unwrap_err().to_string();
+    assert!(text.contains("no release wrote format 1"), "{text}");
     let newer = [&b"STERNSNP"[..], &3_u32.to_le_bytes(), &[0; 1000]].concat();
     let text = opened(&machine_with(&newer, 3)).unwrap_err().to_string();
     assert!(text.contains("format 3") && text.contains("up to 2"), "{text}");
@@ -142,7 +139,7 @@ fn the_first_format_is_read_and_has_neither_alarms_nor_marks() {
 
 #[test]
 fn no_cut_and_no_flipped_bit_passes_for_a_file_of_blocks() {
-    let sound = first_format();
+    let sound = file_of_blocks();
     for at in 0..sound.len() {
         assert!(opened(&machine_with(&sound[..at], 1)).is_err(), "{at} bytes");
         let mut flipped = sound.clone();

@@ -82,6 +82,6 @@ impl Store {
     }
 }
 
-fn format_of(machine: &Machine) -> u32 {
-    db::stored_format(&machine.environment().fs, &dir().join("base.redb")).unwrap()
+fn announces_compression(machine: &Machine) -> bool {
+    db::stored_features(&machine.environment().fs, &dir().join("base.redb")).unwrap().has(db::Feature::CompressedValues)
 }

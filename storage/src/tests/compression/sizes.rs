@@ -74,16 +74,19 @@ fn only_values_that_do_not_compress_stay_in_the_log() {
 }
 
 #[test]
-fn a_defragmentation_brings_old_values_in_line_with_the_setting_and_the_format_follows() {
+fn a_defragmentation_brings_old_values_in_line_with_the_setting_and_the_feature_follows() {
     let mut store = Store::new(small());
     store.write(5, 1..=40);
-    assert_eq!(format_of(&store.machine), 7);
+    assert!(announces_compression(&store.machine));
 
     store.keyspace.compress_values(false).unwrap();
     store.write(5, 41..=42);
-    assert_eq!(format_of(&store.machine), 7);
+    assert!(announces_compression(&store.machine));
     store.keyspace.defragment().wait().unwrap();
-    assert_eq!((format_of(&store.machine), store.keyspace.maintenance().bytes_saved_by_compression()), (5, 0));
+    assert_eq!(
+        (announces_compression(&store.machine), store.keyspace.maintenance().bytes_saved_by_compression()),
+        (false, 0)
+    );
     store.check(&store.keyspace);
     assert!(store.keyspace.status().used_bytes > store.db().data_bytes());
 
@@ -110,24 +113,21 @@ fn values_that_would_not_fit_stay_compressed_and_the_defragmentation_says_so() {
 }
 
 #[test]
-fn a_member_gets_the_rows_as_they_are_and_an_earlier_release_gets_them_decoded() {
+fn a_member_gets_the_rows_as_they_are() {
     let mut store = Store::new(small());
     store.write(10, 1..=40);
     store.keyspace.delete_range(delete("object 3")).wait().unwrap();
     let position = store.keyspace.status().applied;
     let saved = store.keyspace.maintenance().bytes_saved_by_compression();
     let as_stored = store.keyspace.replica().state_pieces(position).unwrap();
-    let plain = store.keyspace.maintenance().plain_state_pieces(position).unwrap();
     let fs = store.machine.environment().fs;
-    for (chunks, file, format, saved) in [(as_stored, "/as-stored", 7, saved), (plain, "/plain", 5, 0)] {
-        transfer::receive(&fs, file.as_ref(), 1 << 20, chunks).unwrap();
-        assert_eq!(db::stored_format(&fs, file.as_ref()), Ok(format));
-        let received = DbReader::of_file(&fs, file.as_ref(), 1 << 20).unwrap();
-        received.verify().unwrap();
-        assert_eq!(received.compression().bytes.saved(), saved);
-        for (revision, (_, value)) in &store.written {
-            assert!(received.value(RevisionPair { main: *revision, sub: 0 }).unwrap() == value, "{revision}");
-        }
+    transfer::receive(&fs, "/received".as_ref(), 1 << 20, as_stored).unwrap();
+
+    let received = DbReader::of_file(&fs, "/received".as_ref(), 1 << 20).unwrap();
+    received.verify().unwrap();
+    assert_eq!(received.compression().bytes.saved(), saved);
+    for (revision, (_, value)) in &store.written {
+        assert!(received.value(RevisionPair { main: *revision, sub: 0 }).unwrap() == value, "{revision}");
     }
 }
 

@@ -152,7 +152,7 @@ fn a_wait_for_a_flush_is_counted_while_it_lasts() {
 #[test]
 fn a_log_that_fails_leaves_readable_what_lies_on_the_disk_alone() {
     let (machine, wal) = (Machine::new(1), MemoryWal::new(WalId(7)));
-    let open = || Keyspace::open_with_wal(&dir(), uncached(), machine.environment(), Box::new(wal.clone())).unwrap();
+    let open = || open_with_wal(&dir(), uncached(), machine.environment(), Box::new(wal.clone())).unwrap();
     let keyspace = open();
     for n in 0..300 {
         keyspace.put(put(&format!("key {n}"), vec![n as u8; 500])).wait().unwrap();

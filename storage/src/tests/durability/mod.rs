@@ -4,7 +4,6 @@ use super::*;
 
 mod endings;
 mod failures;
-mod former_names;
 mod grown_segments;
 mod lost_files;
 mod real_disk;

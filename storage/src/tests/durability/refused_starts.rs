@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::*;
-use crate::dir::Directory;
+use crate::dir::{Contents, Directory};
 use crate::fs::sim::CrashStyle;
 use crate::fs::{FileSystem, OpenMode};
 use crate::wal::frame::{FrameBuffer, FrameHeader};
@@ -150,7 +150,7 @@ fn a_first_start_takes_a_directory_unless_it_holds_data() {
     ["/data/version-2", "/data/raft/lost+found"]
         .iter()
         .for_each(|empty| machine.disk.create_dir(Path::new(empty)).unwrap());
-    assert_eq!(Keyspace::is_new(&dir(), &machine.environment()), Ok(true));
+    assert_eq!(Contents::read(&machine.disk, &dir()).map(|contents| contents.is_new()), Ok(true));
     assert!(machine.open().unwrap().status().opened.created);
     assert!(strangers.iter().all(|file| machine.disk.contents(file).unwrap() == b"not ours"));
 
@@ -176,7 +176,7 @@ fn a_first_start_takes_a_directory_unless_it_holds_data() {
     ] {
         let machine = Machine::new(1);
         names.iter().for_each(|name| write(&machine, &format!("/data/{name}"), b"data"));
-        assert_eq!(Keyspace::is_new(&dir(), &machine.environment()), Ok(false));
+        assert_eq!(Contents::read(&machine.disk, &dir()).map(|contents| contents.is_new()), Ok(false));
         check_refused(&machine, Machine::open, reason);
     }
 }

@@ -74,8 +74,8 @@ fn rewrite(keyspace: &Keyspace) -> Result<Shrunk, Error> {
     shrunk.wait()
 }
 
-fn format(machine: &Machine) -> u32 {
-    db::stored_format(&machine.environment().fs, &dir().join("base.redb")).unwrap()
+fn announces_value_files(machine: &Machine) -> bool {
+    db::stored_features(&machine.environment().fs, &dir().join("base.redb")).unwrap().has_value_files()
 }
 
 #[test]
@@ -84,10 +84,10 @@ fn values_are_written_once_count_as_data_and_enter_the_file_by_a_defragmentation
     let shared = &keyspace.inner.shared;
     assert!(shared.db().bytes_written() < KEYS * VALUE_BYTES / 4);
     assert!(shared.db().in_use_bytes() > KEYS * VALUE_BYTES);
-    assert_eq!(format(&machine), 6);
+    assert!(announces_value_files(&machine));
     assert!(history(&keyspace, 2).iter().map(|change| change.key_value().unwrap().value).eq((0..KEYS).map(value)));
     assert!(rewrite(&keyspace).unwrap().bytes_after < KEYS * VALUE_BYTES * 5 / 4);
-    assert_eq!((format(&machine), value_files(&machine)), (3, vec![]));
+    assert_eq!((announces_value_files(&machine), value_files(&machine)), (false, vec![]));
     // The new file and the WAL agree on the pins.
     fill(&keyspace, KEYS..2 * KEYS);
     settle(&keyspace);
@@ -281,10 +281,10 @@ fn values_leave_the_log_before_anybody_else_gets_it() {
     let id = crate::dir::Directory::open_read_only(&environment.fs, &dir()).unwrap().identity.wal;
     let wal: Box<dyn Wal> =
         Box::new(LocalWal::open(environment.fs.clone(), &dir().join("segments"), id, 64 << 10).unwrap());
-    let keyspace = Keyspace::open_with_wal(&dir(), options(), environment, wal).unwrap();
+    let keyspace = open_with_wal(&dir(), options(), environment, wal).unwrap();
     fill(&keyspace, KEYS..2 * KEYS);
     settle(&keyspace);
-    assert_eq!(format(&machine), 3);
+    assert!(!announces_value_files(&machine));
     check(&keyspace, 0..2 * KEYS);
 }
 
@@ -374,7 +374,7 @@ fn a_lost_sector_of_the_last_frame_costs_one_value_before_and_after_a_start() {
     keyspace.hooks().freeze();
     while keyspace.hooks().give_turn().is_some() {}
     let machine = machine.after_power_cut(CrashStyle::KeepAll);
-    assert_eq!(format(&machine), 6);
+    assert!(announces_value_files(&machine));
     let file = machine.disk.files().into_iter().rfind(|path| path.extension().is_some_and(|kind| kind == "seg"));
     machine.disk.zero(file.unwrap(), 4096 + 1024, 512).unwrap();
     check(&salvaged(&machine), 1..10);

@@ -43,7 +43,6 @@ fn check_refused(machine: &Machine, reason: &str) -> i64 {
         open(machine).err(),
         verify(&dir(), &environment.fs, 1 << 20).unwrap().damage.pop(),
         SnapshotStream::of_directory(&dir(), &environment).err(),
-        downgrade(&dir(), &environment.fs).err(),
     ];
     for refusal in refusals {
         assert!(matches!(&refusal, Some(Error::Corrupt { reason: said, .. }) if said.contains(reason)), "{refusal:?}");
@@ -75,19 +74,6 @@ fn a_lost_folder_is_refused_with_the_revisions_that_it_held() {
     let machine = crashed(|keyspace| keyspace.maintenance().look_after_files());
     machine.disk.remove_tree(&dir().join("segments")).unwrap();
     assert_eq!(check_refused(&machine, "only the WAL had the revisions 2 to 31"), 1);
-}
-
-#[test]
-fn a_downgrade_refuses_a_wal_without_its_first_segment() {
-    let machine = crashed(|keyspace| keyspace.maintenance().look_after_files());
-    let first = machine.disk.files().into_iter().find(|path| path.ends_with("0000000000000001.seg")).unwrap();
-    machine.disk.remove(&first).unwrap();
-    let contents = || machine.disk.files().into_iter().map(|path| (machine.disk.contents(&path), path));
-    let before: Vec<_> = contents().collect();
-
-    let refusal = downgrade(&dir(), &machine.environment().fs);
-    assert!(matches!(refusal, Err(Error::WalMismatch { position: Position(1), .. })), "{refusal:?}");
-    assert!(contents().eq(before));
 }
 
 #[test]

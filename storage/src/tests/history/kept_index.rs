@@ -1,4 +1,4 @@
-//! The rows of kept history leave `index`: on a compaction, in an older file, through power cuts, and back again.
+//! The rows of kept history leave `index`: on a compaction, in a file without the table, and through power cuts.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::Unbounded;
@@ -48,6 +48,15 @@ fn aged(deleted: u64, versions: u64) -> (Machine, Keyspace) {
     }
     compact(&keyspace);
     (machine, keyspace)
+}
+
+/// Replaces the database file of a closed store by one with all rows in `index`, as a member receives it.
+fn unmove_rows(machine: &Machine) {
+    let (fs, file, received) = (disk_of(machine), dir().join("base.redb"), dir().join("base.new"));
+    let chunks = StatePieces::new(db::DbReader::of_file(&fs, &file, 1 << 20).unwrap().into());
+    transfer::receive(&fs, &received, 1 << 20, chunks).unwrap();
+    fs.rename(&received, &file).unwrap();
+    fs.sync_dir(&dir()).unwrap();
 }
 
 /// The rows in `index` and in `kept_index`.
@@ -107,7 +116,7 @@ fn a_call_about_the_present_reads_no_page_of_kept_history() {
 }
 
 #[test]
-fn an_older_file_is_converted_in_the_background_and_back_through_power_cuts() {
+fn an_older_file_is_converted_in_the_background_through_power_cuts() {
     let (machine, keyspace) = aged(200, 20);
     let (moved, versions) = (rows(&keyspace), kept_versions(&keyspace).unwrap());
     assert_eq!((moved.0, versions.len()), (LIVING, 800));
@@ -121,10 +130,7 @@ fn an_older_file_is_converted_in_the_background_and_back_through_power_cuts() {
         settle(&keyspace);
         assert_eq!(rows(&keyspace), moved);
     };
-    let merge = || assert_eq!(merge_kept_index(&dir(), &disk_of(&machine)), Ok(moved.1));
-    with_power_cuts(&machine, merge, is_whole_and_converts);
-    assert_eq!(merge_kept_index(&dir(), &disk_of(&machine)), Ok(0));
-    assert_eq!(db::stored_format(&disk_of(&machine), &dir().join("base.redb")), Ok(5));
+    unmove_rows(&machine);
 
     let keyspace = open(&machine);
     assert_eq!(rows(&keyspace), (moved.0 + moved.1, 0));
@@ -141,7 +147,7 @@ fn a_transfer_has_the_bytes_of_a_file_without_the_table() {
     keyspace.close().unwrap();
     drop(keyspace);
 
-    merge_kept_index(&dir(), &disk_of(&machine)).unwrap();
+    unmove_rows(&machine);
     assert!(chunks(&open(&machine)) == sent);
 
     let received = Path::new("/received");
@@ -191,7 +197,7 @@ fn the_feature_goes_with_the_last_row() {
     compact(&keyspace);
     assert_eq!(rows(&keyspace), (LIVING + 1, 0));
     keyspace.close().unwrap();
-    assert_eq!(db::stored_format(&disk_of(&machine), &dir().join("base.redb")), Ok(3));
+    assert_eq!(db::stored_features(&disk_of(&machine), &dir().join("base.redb")), Ok(db::Features::NONE));
 }
 
 #[test]
@@ -200,7 +206,7 @@ fn rows_stay_where_they_are_on_a_tight_volume_until_a_defragmentation() {
     let moved = rows(&keyspace);
     keyspace.close().unwrap();
     drop(keyspace);
-    merge_kept_index(&dir(), &disk_of(&machine)).unwrap();
+    unmove_rows(&machine);
 
     machine.disk.set_capacity(16 << 20);
     let keyspace = open(&machine);

@@ -4,7 +4,7 @@ use super::*;
 use crate::wal::{MemoryWal, Trick};
 
 fn open(machine: &Machine, wal: &MemoryWal) -> Result<Keyspace, Error> {
-    Keyspace::open_with_wal(&dir(), small(), machine.environment(), Box::new(wal.clone()))
+    open_with_wal(&dir(), small(), machine.environment(), Box::new(wal.clone()))
 }
 
 #[test]

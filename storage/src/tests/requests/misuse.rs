@@ -7,7 +7,7 @@ use crate::wal::MemoryWal;
 #[test]
 fn a_log_that_is_not_the_directorys_own_is_refused() {
     let machine = Machine::new(1);
-    let open = |wal: &MemoryWal| Keyspace::open_with_wal(&dir(), small(), machine.environment(), Box::new(wal.clone()));
+    let open = |wal: &MemoryWal| open_with_wal(&dir(), small(), machine.environment(), Box::new(wal.clone()));
     let own = MemoryWal::new(WalId(7));
     let keyspace = open(&own).unwrap();
     keyspace.put(put("a", "1")).wait().unwrap();

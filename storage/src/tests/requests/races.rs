@@ -60,7 +60,7 @@ fn slow() -> Slow {
     let (machine, wal) = (Machine::new(1), MemoryWal::new(WalId(7)));
     let (hold, appends) = (Arc::default(), Arc::default());
     let slow = SlowWal { wal: wal.clone(), hold: Arc::clone(&hold), appends: Arc::clone(&appends) };
-    let keyspace = Keyspace::open_with_wal(&dir(), small(), machine.environment(), Box::new(slow)).unwrap();
+    let keyspace = open_with_wal(&dir(), small(), machine.environment(), Box::new(slow)).unwrap();
     Slow { machine, wal, hold, appends, keyspace }
 }
 
@@ -180,7 +180,7 @@ fn a_process_that_was_replaced_notices_and_ends() {
     slow.keyspace.put(put("a", "1")).wait().unwrap();
     let heir = slow.machine.after_power_cut(fs::sim::CrashStyle::KeepAll);
     let environment = heir.environment();
-    let second = Keyspace::open_with_wal(&dir(), small(), environment, Box::new(slow.wal.clone())).unwrap();
+    let second = open_with_wal(&dir(), small(), environment, Box::new(slow.wal.clone())).unwrap();
     second.put(put("a", "2")).wait().unwrap();
     assert_eq!(slow.keyspace.put(put("a", "3")).wait(), Err(Error::OutcomeUnknown));
     let keyspace = slow.keyspace.clone();

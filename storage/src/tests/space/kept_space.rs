@@ -30,8 +30,7 @@ fn the_oldest_versions_go_at_the_limit_and_all_without_a_policy() {
     keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
     assert_eq!((keyspace.history().oldest_retained(), keyspace.history().bytes()), (Revision(111), (0, 0)));
     keyspace.close().unwrap();
-    let older = Keyspace::older_formats_with(&dir(), &machine.environment(), Some(&HistoryPolicy::new(Duration::MAX)));
-    assert_eq!(older, [OlderFormat { part: "database file", found: 3, raised: 5 }]);
+    assert_eq!(db::stored_features(&machine.environment().fs, &dir().join("base.redb")), Ok(db::Features::NONE));
 }
 
 #[test]

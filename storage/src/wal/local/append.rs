@@ -11,7 +11,7 @@ use crate::wal::frame::FrameBuffer;
 use crate::wal::local::local_wal::LocalWal;
 use crate::wal::local::read_buffer::ReadBuffer;
 use crate::wal::local::refusal::{RefusedOperation, WalRefusal, is_refusal};
-use crate::wal::local::sectors::{Layout, data_offset};
+use crate::wal::local::sectors::data_offset;
 use crate::wal::local::segment::{AHEAD, Segment, error_at};
 use crate::wal::{AppendError, FramePlace};
 
@@ -97,10 +97,10 @@ impl LocalWal {
         Ok(())
     }
 
-    /// The location of the frame at `offset`, if the active segment can become a value file.
+    /// The location of the frame at `offset`, if this WAL keeps value files.
     fn location_for_values(&self, offset: u64, frame_len: usize) -> Option<FramePlace> {
         let header = &self.segments.last().expect("a log has one segment at least").header;
-        if self.values.is_none() || header.layout == Layout::Tagged {
+        if self.values.is_none() {
             return None;
         }
 

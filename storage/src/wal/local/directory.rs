@@ -1,27 +1,13 @@
 //! What the directory of a WAL tells without the WAL being opened.
 
-use std::io;
 use std::path::Path;
 
 use crate::fs::{FileSystem, OpenMode};
 use crate::model::types::{Position, WalId};
-use crate::wal::local::segment::{self, HeaderSector, Naming, unless_missing};
+use crate::wal::local::segment::{self, HeaderSector, Naming};
 use crate::wal::local::{LocalWal, recover};
 
 impl LocalWal {
-    /// The format of new segments.
-    pub(crate) const FORMAT: u16 = segment::FORMAT;
-
-    /// The format of the newest segment in `dir`; `None` if its header cannot be read.
-    pub(crate) fn stored_format(fs: &dyn FileSystem, dir: &Path) -> Option<u16> {
-        let (_, newest) = recover::list(fs, dir).ok()?.pop()?;
-        match header_of(fs, &newest)? {
-            HeaderSector::Valid(header) => Some(header.format()),
-            HeaderSector::Newer(format) => Some(format),
-            HeaderSector::Blank | HeaderSector::Corrupt(_) => None,
-        }
-    }
-
     /// The first position of the newest segment in `dir`.
     pub(crate) fn newest_stored(fs: &dyn FileSystem, dir: &Path) -> Option<Position> {
         recover::list(fs, dir).ok()?.pop().map(|(first, _)| first)
@@ -41,24 +27,14 @@ impl LocalWal {
     }
 
     /// True for the name of a segment, a spare or a value file.
-    #[doc(hidden)]
     pub fn owns_file(name: &str) -> bool {
         segment::begins_with_position(name)
     }
 
-    /// Renames the segments of a closed log durably, and overwrites none. `dir` may be missing.
-    pub(crate) fn rename_segments(fs: &dyn FileSystem, dir: &Path, naming: Naming) -> io::Result<()> {
-        let names = unless_missing(fs.list(dir))?;
-        let mut has_renamed = false;
-        for name in &names {
-            let Some(Ok(first)) = segment::parse_name(name) else { continue };
-            if !names.contains(&naming.name(first)) {
-                fs.rename(&dir.join(name), &dir.join(naming.name(first)))?;
-                has_renamed = true;
-            }
-        }
-        // An earlier try may have died before its sync, and 0.5.0 would overlook a name that a power cut brings back.
-        if has_renamed || naming == Naming::Former { unless_missing(fs.sync_dir(dir)) } else { Ok(()) }
+    /// The current name of the segment that has this name of either kind; `None` for another file.
+    pub(crate) fn current_name_of(name: &str) -> Option<String> {
+        let first = segment::parse_name(name)?.ok()?;
+        Some(Naming::Current.name(first))
     }
 }
 

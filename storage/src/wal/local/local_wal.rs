@@ -19,7 +19,7 @@ use crate::wal::local::read_buffer::ReadBuffer;
 use crate::wal::local::recover::{Recovery, file_location};
 use crate::wal::local::refusal::{RefusedOperation, is_refusal};
 use crate::wal::local::sectors::{Layout, Use};
-use crate::wal::local::segment::{FRAMES_AT, Header, Naming, NoSegment, Segment, error_at, unless_missing};
+use crate::wal::local::segment::{FRAMES_AT, Header, NoSegment, Segment, error_at, unless_missing};
 use crate::wal::local::skip_corruption::{Begin, Behind, Held};
 use crate::wal::local::spares::Spare;
 use crate::wal::local::value_files::ValueFiles;
@@ -407,7 +407,7 @@ impl LocalWal {
         fs.create_dir(dir).map_err(|error| error_at("creating", dir, &error))?;
         let header = Header::of_new_file(id, first, digest, rounded(segment_bytes), fs.sector_bytes(dir));
         remove_leftover(&*fs, dir, header)?;
-        let segment = segment::create(&*fs, dir, header, Naming::Current).map_err(|none| match none {
+        let segment = segment::create(&*fs, dir, header).map_err(|none| match none {
             NoSegment::Refused(refusal) if refusal.lacks_space() => Error::NoSpace,
             NoSegment::Refused(refusal) => {
                 Error::Io { doing: "creating a log".to_owned(), reason: refusal.to_string() }
@@ -463,7 +463,7 @@ impl LocalWal {
         }
         match made {
             Err(NoSegment::Failed(error)) => self.fail(error).map_err(AppendError::Final),
-            // On a full disk, a frame that fits stays in the current segment despite its outdated layout or length.
+            // On a full disk, a frame that fits stays in the current segment despite its unsuitable layout or length.
             Err(NoSegment::Refused(refusal)) if !fits => {
                 self.files.record_refusal(refusal);
                 Err(AppendError::Full)
@@ -497,8 +497,6 @@ impl LocalWal {
 
     /// Reuses a spare file of at least `len` bytes if there is one.
     fn make_segment(&mut self, len: u64, digest: Digest) -> Result<(), NoSegment> {
-        // The previous release must find every segment of a directory that it would open.
-        let naming = Naming::of(&self.active().path);
         let fits = self.spares.iter().enumerate().filter(|(_, spare)| spare.len >= len);
         let spare = fits.min_by_key(|(_, spare)| spare.len).map(|(number, _)| number);
         let spare = spare.map(|number| self.spares.swap_remove(number));
@@ -508,15 +506,14 @@ impl LocalWal {
         let header = Header::of_new_file(wal, first, digest, len, self.sector_bytes);
         // An active segment without frames has the new segment's name, so it is replaced.
         let in_place = self.segments.last().is_some_and(|active| active.header.first == first);
-        let reused =
-            spare.clone().map_or(Ok(None), |spare| spares::take(fs, &self.dir, spare, (wal, first, digest), naming));
+        let reused = spare.clone().map_or(Ok(None), |spare| spares::take(fs, &self.dir, spare, (wal, first, digest)));
         if matches!(reused, Err(NoSegment::Refused(_))) {
             self.spares.extend(spare);
         }
         let segment = match reused? {
             Some(segment) => segment,
-            None if in_place => segment::replace(fs, &self.dir, header, naming)?,
-            None => segment::create(fs, &self.dir, header, naming)?,
+            None if in_place => segment::replace(fs, &self.dir, header)?,
+            None => segment::create(fs, &self.dir, header)?,
         };
         if in_place {
             *self.active() = segment;

@@ -302,7 +302,7 @@ impl OpenFiles {
         self.is_cut.store(is_cut, SeqCst);
     }
 
-    /// `None` in a directory that still has the names of 0.5.0.
+    /// `None` before the keyspace is open, and after it is closed.
     pub(crate) fn end_file(&self) -> MutexGuard<'_, Option<EndFile>> {
         lock(&self.end_file)
     }

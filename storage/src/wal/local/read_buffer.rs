@@ -84,7 +84,7 @@ impl ReadBuffer {
         self.start = offset;
         let mut read = self.file.read_at(offset, &mut self.buffer);
         self.bytes_read += self.buffer.len() as u64;
-        if read.is_err() && self.layout.unit() == BLOCK {
+        if read.is_err() && self.layout.unit_bytes() == BLOCK {
             read = self.read_apart(offset);
         }
         if let Err(error) = read {
@@ -117,7 +117,7 @@ impl ReadBuffer {
     /// True if a physical sector starts at `offset` and is corrupt throughout, as after a power cut during its write.
     pub(super) fn is_lost(&mut self, offset: u64) -> Result<bool, Error> {
         let layout = self.layout;
-        if layout.unit() != BLOCK || !offset.is_multiple_of(BLOCK_BYTES) {
+        if layout.unit_bytes() != BLOCK || !offset.is_multiple_of(BLOCK_BYTES) {
             return Ok(false);
         }
         let block = self.get(offset, BLOCK)?;

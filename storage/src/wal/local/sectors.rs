@@ -12,19 +12,16 @@
 //! the current use, like a sector of zeros. A frame's first sector has a distinct tag at an offset that client data
 //! never occupies, so a value cannot be mistaken for a frame.
 //!
-//! Segments of format 1 are never reused. Their sectors contain a tag and 511 bytes of the frame, and only a sector of
-//! zeros counts as unwritten.
-//!
 //! # Physical sectors
 //!
 //! Most disks only emulate 512-byte sectors: to write one, they read, modify and write a physical sector of 4096 bytes.
 //! After a power cut that sector may be old, new, or unreadable until it is written again, because the disk's own
-//! checksum is wrong. So a write endangers all data in the same physical sector, even if it writes the same bytes. In
-//! format 3 each frame therefore starts in a new physical sector, and **no write ever touches a physical sector that
+//! checksum is wrong. So a write endangers all data in the same physical sector, even if it writes the same bytes.
+//! Each frame therefore starts in a new physical sector, and **no write ever touches a physical sector that
 //! contains an acknowledged frame**. The rest of a frame's last sector is padding.
 //!
 //! Padding costs file space but no disk work: the disk would read and write 4096 bytes anyway. On disks with 512-byte
-//! physical sectors, frames follow each other without padding, as in format 2.
+//! physical sectors, frames follow each other without padding.
 
 /// The unit that has its own tag and checksum; also the smaller physical sector size.
 pub(super) const SECTOR: usize = 512;
@@ -49,13 +46,11 @@ static ZEROS: [u8; SECTOR] = [0; SECTOR];
 
 /// How the sectors of a segment are laid out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Layout {
-    /// Format 1.
-    Tagged,
-    /// Format 2, with the file's current use number.
-    Sealed(Use),
-    /// Format 3: like format 2, with frames aligned to a unit.
-    Spaced(Use, Unit),
+pub(super) struct Layout {
+    /// The use of the file that this segment is.
+    pub(super) current_use: Use,
+    /// The alignment of its frames.
+    pub(super) unit: Unit,
 }
 
 /// A physical sector size: 512 or 4096 bytes.
@@ -98,10 +93,10 @@ pub(super) enum SectorKind {
 impl Use {
     pub(super) const FIRST: Use = Use(1);
     /// The largest number that fits in three bytes. A file that reaches it is not reused.
-    const LAST: u32 = 0xff_ffff;
+    pub(super) const LAST: Use = Use(0xff_ffff);
 
     pub(super) fn new(number: u32) -> Option<Use> {
-        (1..=Use::LAST).contains(&number).then_some(Use(number))
+        (1..=Use::LAST.0).contains(&number).then_some(Use(number))
     }
 
     pub(super) fn next(self) -> Option<Use> {
@@ -115,58 +110,44 @@ impl Use {
 
 impl Layout {
     /// The layout for a disk with this physical sector size.
-    pub(super) fn suiting(sector_bytes: u64, number: Use) -> Layout {
-        Layout::Spaced(number, if sector_bytes > SECTOR_BYTES { Unit::Block } else { Unit::Sector })
+    pub(super) fn suiting(sector_bytes: u64, current_use: Use) -> Layout {
+        Layout { current_use, unit: if sector_bytes > SECTOR_BYTES { Unit::Block } else { Unit::Sector } }
     }
 
     /// True if a segment with this layout may take more frames when new segments would use `other`.
     pub(super) fn serves_as(self, other: Layout) -> bool {
-        matches!(self, Layout::Spaced(..)) && self.unit() >= other.unit()
-    }
-
-    /// The bytes of a frame in each sector.
-    const fn capacity(self) -> usize {
-        match self {
-            Layout::Tagged => SECTOR - 1,
-            Layout::Sealed(_) | Layout::Spaced(..) => CAPACITY,
-        }
+        self.unit_bytes() >= other.unit_bytes()
     }
 
     /// The alignment of frames. An aligned write cannot damage another frame.
-    pub(super) const fn unit(self) -> usize {
-        match self {
-            Layout::Tagged | Layout::Sealed(_) | Layout::Spaced(_, Unit::Sector) => SECTOR,
-            Layout::Spaced(_, Unit::Block) => BLOCK,
+    pub(super) const fn unit_bytes(self) -> usize {
+        match self.unit {
+            Unit::Sector => SECTOR,
+            Unit::Block => BLOCK,
         }
     }
 
     /// The bytes of the sectors that contain a frame of `len` bytes.
     pub(super) fn filled(self, len: usize) -> usize {
-        len.div_ceil(self.capacity()) * SECTOR
+        len.div_ceil(CAPACITY) * SECTOR
     }
 
     /// Like `filled`, with padding: the frame's size on disk.
     pub(super) fn stretch(self, len: usize) -> usize {
-        self.filled(len).next_multiple_of(self.unit())
+        self.filled(len).next_multiple_of(self.unit_bytes())
     }
 
     /// The frame data in a sector.
     pub(super) fn data(self, sector: &[u8]) -> &[u8] {
-        sector.get(SECTOR - self.capacity()..).unwrap_or_default()
+        sector.get(LEAD..).unwrap_or_default()
     }
 
     pub(super) fn kind(self, sector: &[u8]) -> SectorKind {
-        let (tag, blank) = match self {
-            Layout::Tagged => (sector.first().copied(), false),
-            Layout::Sealed(now) | Layout::Spaced(now, _) => match unseal(sector) {
-                Some((tag, then)) if then == now => (Some(tag), false),
-                found => (None, found.is_some_and(|(_, then)| then < now)),
-            },
-        };
-        match tag {
-            Some(TAG_FIRST) => SectorKind::First,
-            Some(TAG_NEXT) => SectorKind::Next,
-            _ if blank || is_zero(sector) => SectorKind::Blank,
+        match unseal(sector) {
+            Some((TAG_FIRST, written_in)) if written_in == self.current_use => SectorKind::First,
+            Some((TAG_NEXT, written_in)) if written_in == self.current_use => SectorKind::Next,
+            Some((_, written_in)) if written_in < self.current_use => SectorKind::Blank,
+            _ if is_zero(sector) => SectorKind::Blank,
             _ => SectorKind::Corrupt,
         }
     }
@@ -175,18 +156,13 @@ impl Layout {
     pub(super) fn spread(self, frame: &[u8], out: &mut Vec<u8>) {
         let begin = out.len();
         let mut tag = TAG_FIRST;
-        for chunk in frame.chunks(self.capacity()) {
+        for chunk in frame.chunks(CAPACITY) {
             let start = out.len();
-            match self {
-                Layout::Tagged => out.push(tag),
-                Layout::Sealed(Use(number)) | Layout::Spaced(Use(number), _) => {
-                    out.extend_from_slice(&[0; CRC]);
-                    out.extend_from_slice(&(number << 8 | u32::from(tag)).to_le_bytes());
-                }
-            }
+            out.extend_from_slice(&[0; CRC]);
+            out.extend_from_slice(&(self.current_use.number() << 8 | u32::from(tag)).to_le_bytes());
             out.extend_from_slice(chunk);
             out.resize(start + SECTOR, 0);
-            if let (Layout::Sealed(_) | Layout::Spaced(..), Some(sector)) = (self, out.get_mut(start..)) {
+            if let Some(sector) = out.get_mut(start..) {
                 seal(sector);
             }
             tag = TAG_NEXT;
@@ -220,7 +196,7 @@ impl Layout {
     }
 }
 
-/// The bytes of a frame in each sector, from format 2 on.
+/// The bytes of a frame in each sector.
 const CAPACITY: usize = SECTOR - LEAD;
 
 /// The number of data bytes that the sectors before a file offset could contain.

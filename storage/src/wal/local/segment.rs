@@ -5,8 +5,8 @@
 //!      0     1  tag, never zero
 //!      1     7  magic "SPSEGMT"
 //!      8     2  format, little-endian as every number here
-//!     10     2  how many sectors the offset of a frame is a multiple of, 1 or 8; zero before format 3
-//!     12     4  which use of the file this is, from 1; zero in format 1
+//!     10     2  how many sectors the offset of a frame is a multiple of, 1 or 8; zero in format 2, which means 1
+//!     12     4  which use of the file this is, from 1
 //!     16     8  log id
 //!     24     8  position of the first frame
 //!     32    16  digest before that frame
@@ -43,15 +43,17 @@ pub(super) const AHEAD: u64 = 64 * 1024;
 pub(super) const FRAMES_AT: u64 = BLOCK_BYTES;
 /// The newest segment format that this release reads.
 pub(super) const FORMAT: u16 = 3;
+/// The oldest format that a release wrote. Only its header differs from format 3 with a unit of one sector.
+const UNSPACED_FORMAT: u16 = 2;
 const MAGIC: [u8; 7] = *b"SPSEGMT";
 /// That of a spare file, which will become a segment.
 pub(super) const SPARE_EXTENSION: &str = "new";
 const DIGITS: usize = 16;
 
-/// The names of a directory's files.
+/// The names of a directory's files. The WAL reads both kinds, and writes only the current one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Naming {
-    /// Those of 0.5.0 and earlier.
+    /// Those before the upgrade (`upgrade/mod.rs`).
     Former,
     Current,
 }
@@ -87,7 +89,8 @@ pub(super) struct Header {
     pub(super) digest: Digest,
     /// The length that the file was given, so that a file cut short is noticed.
     pub(super) len: u64,
-    /// Determined by the format and the file's use number.
+    /// Kept so that `encode` gives the stored bytes: a start must not rewrite a header that is intact.
+    pub(super) format: u16,
     pub(super) layout: Layout,
 }
 
@@ -167,29 +170,21 @@ pub(super) fn read_header(fs: &dyn FileSystem, file: &dyn File, path: &Path) -> 
 impl Header {
     /// `sector_bytes` is the disk's physical sector size.
     pub(super) fn of_new_file(wal: WalId, first: Position, digest: Digest, len: u64, sector_bytes: u64) -> Header {
-        Header { wal, first, digest, len, layout: Layout::suiting(sector_bytes, Use::FIRST) }
+        Header::new(wal, first, digest, len, Layout::suiting(sector_bytes, Use::FIRST))
     }
 
-    pub(super) fn format(&self) -> u16 {
-        match self.layout {
-            Layout::Tagged => 1,
-            Layout::Sealed(_) => 2,
-            Layout::Spaced(..) => FORMAT,
-        }
+    pub(super) fn new(wal: WalId, first: Position, digest: Digest, len: u64, layout: Layout) -> Header {
+        Header { wal, first, digest, len, format: FORMAT, layout }
     }
 
     pub(super) fn encode(&self) -> [u8; SECTOR] {
         let mut bytes = Vec::with_capacity(SECTOR);
         bytes.push(TAG_HEADER);
         bytes.extend_from_slice(&MAGIC);
-        let (spacing, number) = match self.layout {
-            Layout::Tagged => (0, 0),
-            Layout::Sealed(number) => (0, number.number()),
-            Layout::Spaced(number, unit) => (unit.sectors(), number.number()),
-        };
-        bytes.extend_from_slice(&self.format().to_le_bytes());
+        let spacing = if self.format == UNSPACED_FORMAT { 0 } else { self.layout.unit.sectors() };
+        bytes.extend_from_slice(&self.format.to_le_bytes());
         bytes.extend_from_slice(&spacing.to_le_bytes());
-        bytes.extend_from_slice(&number.to_le_bytes());
+        bytes.extend_from_slice(&self.layout.current_use.number().to_le_bytes());
         bytes.extend_from_slice(&self.wal.0.to_le_bytes());
         bytes.extend_from_slice(&self.first.0.to_le_bytes());
         bytes.extend_from_slice(&self.digest.0);
@@ -232,39 +227,36 @@ fn decode(sector: &[u8]) -> Result<HeaderSector, Error> {
     if format > FORMAT {
         return Ok(HeaderSector::Newer(format));
     }
-    let spacing = rest.le_u16()?;
-    let layout = match (format, spacing, rest.le_u32()?) {
-        (1, 0, 0) => Some(Layout::Tagged),
-        (2, 0, number) => Use::new(number).map(Layout::Sealed),
-        (FORMAT, spacing, number) => {
-            Unit::of_sectors(spacing).and_then(|unit| Some(Layout::Spaced(Use::new(number)?, unit)))
-        }
+    let unit = match (format, rest.le_u16()?) {
+        (UNSPACED_FORMAT, 0) => Some(Unit::Sector),
+        (FORMAT, spacing) => Unit::of_sectors(spacing),
         _ => None,
     };
-    let Some(layout) = layout.filter(|_| is_zero(padding)) else {
+    let (Some(unit), Some(current_use), true) = (unit, Use::new(rest.le_u32()?), is_zero(padding)) else {
         return corrupt("the header has an invalid field or padding");
     };
+    let layout = Layout { current_use, unit };
     let wal = WalId(rest.le_u64()?);
     let first = Position(rest.le_u64()?);
-    Ok(HeaderSector::Valid(Header { wal, first, digest: Digest(rest.array()?), len: rest.le_u64()?, layout }))
+    Ok(HeaderSector::Valid(Header { wal, first, digest: Digest(rest.array()?), len: rest.le_u64()?, format, layout }))
 }
 
 /// Creates and allocates a segment, and makes its header and name durable. A crash leaves either a valid empty segment,
 /// or a file with zeros and at most a partial header, which the next start removes.
-pub(super) fn create(fs: &dyn FileSystem, dir: &Path, header: Header, naming: Naming) -> Result<Segment, NoSegment> {
-    make(fs, dir, header, dir.join(naming.name(header.first)))
+pub(super) fn create(fs: &dyn FileSystem, dir: &Path, header: Header) -> Result<Segment, NoSegment> {
+    make(fs, dir, header, dir.join(Naming::Current.name(header.first)))
 }
 
 /// Replaces an empty segment with one of another length. The new file is built under a temporary name, so no header is
 /// overwritten and a crash leaves either the old segment or the new one.
-pub(super) fn replace(fs: &dyn FileSystem, dir: &Path, header: Header, naming: Naming) -> Result<Segment, NoSegment> {
+pub(super) fn replace(fs: &dyn FileSystem, dir: &Path, header: Header) -> Result<Segment, NoSegment> {
     let path = dir.join(spare_name(header.first));
     let error = |error| failed("replacing", &path, &error);
     if fs.metadata(&path).map_err(error)?.is_some() {
         fs.remove(&path).map_err(error)?;
     }
     let made = make(fs, dir, header, path.clone())?;
-    made.take_name(fs, dir, naming)
+    made.take_name(fs, dir)
 }
 
 fn make(fs: &dyn FileSystem, dir: &Path, header: Header, path: PathBuf) -> Result<Segment, NoSegment> {
@@ -309,8 +301,8 @@ impl Segment {
     }
 
     /// Renames a complete file to its segment name, replacing any file with that name.
-    pub(super) fn take_name(self, fs: &dyn FileSystem, dir: &Path, naming: Naming) -> Result<Segment, NoSegment> {
-        let path = dir.join(naming.name(self.header.first));
+    pub(super) fn take_name(self, fs: &dyn FileSystem, dir: &Path) -> Result<Segment, NoSegment> {
+        let path = dir.join(Naming::Current.name(self.header.first));
         let named = fs.rename(&self.path, &path);
         if let Some(error) = named.as_ref().err().filter(|error| is_refusal(error)) {
             return Err(refused(&path, error));

@@ -12,7 +12,7 @@ use crate::model::error::Error;
 use crate::model::types::{Digest, Position, WalId};
 use crate::wal::local::read_buffer::ReadBuffer;
 use crate::wal::local::recover::{FoundFile, RecoveryPlan, WalWalk, file_location, list, open_segment};
-use crate::wal::local::sectors::{Layout, SECTOR, SECTOR_BYTES, SectorKind};
+use crate::wal::local::sectors::{Layout, SECTOR, SECTOR_BYTES, SectorKind, Use};
 use crate::wal::local::segment::{self, FRAMES_AT, Header, HeaderSector, Segment, error_at};
 use crate::wal::local::tail::Tail;
 use crate::wal::local::twins;
@@ -151,8 +151,8 @@ fn old_segment(fs: &dyn FileSystem, path: &Path, first: Position, wal: WalId) ->
     let len = file.len().map_err(|error| error_at("measuring", path, &error))?;
     let header = match segment::read_header(fs, &*file, path)? {
         Some(HeaderSector::Valid(header)) if header.wal == wal && header.first == first => header,
-        // Use format 1, so that the file is never reused.
-        _ => Header { wal, first, digest: Digest::default(), len, layout: Layout::Tagged },
+        // The use number of its sectors is unknown, so the file must never be reused.
+        _ => Header::new(wal, first, Digest::default(), len, Layout::suiting(SECTOR_BYTES, Use::LAST)),
     };
     Ok(Segment::found(header, path.to_owned(), file))
 }

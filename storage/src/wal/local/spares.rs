@@ -11,7 +11,7 @@ use crate::model::error::Error;
 use crate::model::types::{Digest, Position, WalId};
 use crate::wal::local::refusal::is_refusal;
 use crate::wal::local::sectors::{Layout, Use};
-use crate::wal::local::segment::{self, Header, HeaderSector, Naming, NoSegment, Segment, error_at, unless_missing};
+use crate::wal::local::segment::{self, Header, HeaderSector, NoSegment, Segment, error_at, unless_missing};
 
 /// A former segment file. Its frames are obsolete, and its blocks stay allocated.
 #[derive(Clone, Debug)]
@@ -27,7 +27,7 @@ pub(super) struct Spare {
 /// Turns the oldest segment into a spare file. Returns `None` and does nothing if it cannot be reused. The caller must
 /// sync the directory before writing to the file.
 pub(super) fn retire(fs: &dyn FileSystem, dir: &Path, segment: &Segment) -> io::Result<Option<Spare>> {
-    let Some(next) = next_use(&segment.header) else { return Ok(None) };
+    let Some(next) = segment.header.layout.current_use.next() else { return Ok(None) };
     let path = dir.join(segment::spare_name(segment.header.first));
     // A copy in two passes has the file under both names, and the WAL knows the spare one already.
     if fs.metadata(&path)?.is_some() {
@@ -45,7 +45,6 @@ pub(super) fn take(
     dir: &Path,
     spare: Spare,
     (wal, first, digest): (WalId, Position, Digest),
-    naming: Naming,
 ) -> Result<Option<Segment>, NoSegment> {
     let Spare { path, len, next, written } = spare;
     let file = unless_missing(fs.open(&path, OpenMode::ReadWrite).map(Some));
@@ -59,10 +58,10 @@ pub(super) fn take(
         return Spare { path, len, next, written }.remove(fs).map(|()| None).map_err(NoSegment::Failed);
     }
 
-    let header = Header { wal, first, digest, len, layout: Layout::suiting(fs.sector_bytes(dir), next) };
+    let header = Header::new(wal, first, digest, len, Layout::suiting(fs.sector_bytes(dir), next));
     let segment = Segment { header, path, file, written };
     segment.write_header().map_err(NoSegment::Failed)?;
-    segment.take_name(fs, dir, naming).map(Some)
+    segment.take_name(fs, dir).map(Some)
 }
 
 /// Finds the valid spare files of at least `len_min` bytes that an earlier process left. Removes all other spare files.
@@ -85,15 +84,8 @@ fn known(fs: &dyn FileSystem, path: &Path, wal: WalId) -> Result<Option<Spare>, 
     let file = fs.open(path, OpenMode::Read).map_err(|error| error_at("opening", path, &error))?;
     let len = file.len().map_err(|error| error_at("measuring", path, &error))?;
     let Some(HeaderSector::Valid(header)) = segment::read_header(fs, &*file, path)? else { return Ok(None) };
-    let next = next_use(&header).filter(|_| header.wal == wal && header.len == len);
+    let next = header.layout.current_use.next().filter(|_| header.wal == wal && header.len == len);
     Ok(next.map(|next| Spare { path: path.to_owned(), len, next, written: len }))
-}
-
-fn next_use(header: &Header) -> Option<Use> {
-    match header.layout {
-        Layout::Tagged => None,
-        Layout::Sealed(now) | Layout::Spaced(now, _) => now.next(),
-    }
 }
 
 impl Spare {

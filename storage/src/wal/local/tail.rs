@@ -100,7 +100,7 @@ fn scan(buffer: &mut ReadBuffer, offset: u64, reach: u64) -> Result<Tail, Error>
     }
     Ok(match (touched == offset, missing) {
         (true, _) => Tail::Clean,
-        (false, true) => Tail::Torn(offset..touched.next_multiple_of(layout.unit() as u64)),
+        (false, true) => Tail::Torn(offset..touched.next_multiple_of(layout.unit_bytes() as u64)),
         (false, false) => {
             corrupt(offset, "every sector of the frame was written, but it does not hold what was written")
         }

@@ -1,14 +1,12 @@
 //! Segments made of files that were segments before: what those held never comes back, and is no obstacle.
 
-use std::sync::Arc;
-
 use super::{
-    Bench, DATA, ID, SEGMENT, check_image, contents, dir, file, open, read_all, release_all, segments, spares, trim_all,
+    Bench, DATA, SEGMENT, check_image, contents, dir, file, open, read_all, release_all, segments, spares, trim_all,
 };
 use crate::fs::sim::{CrashStyle, Fault, FaultKind, Op};
 use crate::fs::{FileSystem, OpenMode, SimFs};
 use crate::model::types::Position;
-use crate::wal::{AppendError, LocalWal, Wal};
+use crate::wal::{AppendError, Wal};
 
 /// A WAL that has nothing but its last segment and spare files, filled with frames of this length; so is what the next
 /// ones will lie over.
@@ -188,43 +186,32 @@ fn an_error_on_the_way_to_a_used_file_is_final_and_loses_nothing_acknowledged() 
     }
 }
 
-/// A WAL of format 1 with these frames: each sector a tag and 511 bytes, zeros behind them.
-fn of_format_1(frames: &[Vec<u8>]) -> SimFs {
-    let disk = SimFs::new();
-    let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
-    drop(LocalWal::create(fs, dir(), ID, SEGMENT).unwrap());
+/// Gives the first segment the header of a format without the field for the spacing.
+fn set_unspaced_format(disk: &SimFs, format: u8) {
     let mut header = disk.contents(file(1)).unwrap()[..56].to_vec();
-    (header[8], header[10], header[12]) = (1, 0, 0);
+    (header[8], header[10]) = (format, 0);
     header.extend_from_slice(&crc32fast::hash(&header).to_le_bytes());
     disk.damage(file(1), 0, &header).unwrap();
-    let mut at = 4096;
-    for frame in frames {
-        for (number, chunk) in frame.chunks(511).enumerate() {
-            let sector = [&[if number == 0 { 0xa5 } else { 0x5a }], chunk].concat();
-            disk.damage(file(1), at, &sector).unwrap();
-            at += 512;
-        }
-    }
-    disk
 }
 
 #[test]
-fn a_log_of_format_1_is_read_cut_and_continued_and_its_files_are_not_used_again() {
-    let lengths = [700, 3000, 0, 1500];
-    let frames = Bench::with(&lengths).acknowledged;
-    let mut wal = check_image(&of_format_1(&frames), &frames);
-    assert_eq!(read_all(&mut wal).len(), 5);
-    let disk = of_format_1(&frames);
-    let last = 4096 + 512 * frames[..3].iter().map(|frame| frame.len().div_ceil(511) as u64).sum::<u64>();
-    disk.zero(file(1), last + 512, 512).unwrap();
-    let mut bench = Bench { wal: open(&disk).unwrap(), disk, digest: Default::default(), acknowledged: Vec::new() };
-    assert_eq!(bench.wal.recovery().cut, Some((Position(4), 4 * 512)));
-    bench.acknowledged = frames[..3].to_vec();
-    bench.digest = bench.wal.recovery().digest;
-    (0..9).for_each(|_| assert!(bench.append(3000).is_ok()));
-    assert_eq!(segments(&bench.disk).len(), 4);
-    check_image(&bench.disk.crash(CrashStyle::KeepNone, 0), &bench.acknowledged);
-    trim_all(&mut bench.wal, Position(13)).unwrap();
-    assert_eq!((spares(&bench.disk), segments(&bench.disk).len()), (2, 1));
-    check_image(&bench.disk.crash(CrashStyle::KeepNone, 0), &bench.acknowledged);
+fn a_segment_of_format_2_is_read_and_continued_under_its_own_header() {
+    for lengths in [&[][..], &[700, 3000, 0, 1500]] {
+        let Bench { disk, acknowledged, digest, .. } = Bench::with(lengths);
+        let disk = disk.restart();
+        set_unspaced_format(&disk, 2);
+
+        let mut bench = Bench { wal: open(&disk).unwrap(), disk, digest, acknowledged };
+        assert_eq!(read_all(&mut bench.wal).len(), lengths.len());
+        (0..9).for_each(|_| assert!(bench.append(3000).is_ok()));
+        assert_eq!(bench.disk.contents(file(1)).unwrap()[8], 2);
+        check_image(&bench.disk.crash(CrashStyle::KeepNone, 0), &bench.acknowledged);
+    }
+}
+
+#[test]
+fn a_segment_of_a_format_that_no_release_wrote_is_refused() {
+    let disk = Bench::with(&[700]).disk.restart();
+    set_unspaced_format(&disk, 1);
+    assert!(matches!(open(&disk), Err(crate::Error::Corrupt { .. })));
 }

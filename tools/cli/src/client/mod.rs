@@ -144,7 +144,7 @@ impl Client {
         promptly(self.calls.call("/etcdserverpb.Maintenance/Status", StatusRequest {})).await
     }
 
-    /// `None` from an etcd, and from Sternpost up to 0.5.0.
+    /// `None` from an etcd.
     pub(crate) async fn overview(&self, request: pb::OverviewRequest) -> Result<Option<pb::OverviewResponse>, Status> {
         match self.ask("/sternpost.v1.Activity/Overview", request).await {
             Err(refusal) if status::http_status(&refusal) == StatusCode::NOT_IMPLEMENTED => Ok(None),

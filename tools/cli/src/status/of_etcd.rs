@@ -1,4 +1,4 @@
-//! Finds members and problems with the etcd API alone, for an etcd and for Sternpost up to 0.5.0.
+//! Finds members and problems with the etcd API alone, for an etcd.
 
 use futures_util::future::join_all;
 use rpc_wire::pb::etcdserverpb::{Member, StatusResponse};

@@ -56,8 +56,6 @@ pub struct AdoptionFlags {
     pub wal_dir: Option<PathBuf>,
     /// `--v2-deprecation` gives up the keys of the v2 API.
     pub drops_v2_keys: bool,
-    /// `NAME.sternpost`, if the data directory is etcd's default, `NAME.etcd`.
-    pub unused_default_dir: Option<PathBuf>,
 }
 
 impl EtcdSource for AdoptionFlags {
@@ -67,10 +65,6 @@ impl EtcdSource for AdoptionFlags {
 
     fn expects_data(&self) -> bool {
         self.is_wanted && self.is_typed
-    }
-
-    fn unused_default_dir(&self) -> Option<&Path> {
-        self.unused_default_dir.as_deref()
     }
 
     fn has_separate_wal(&self, fs: &dyn FileSystem) -> bool {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cluster::guards::defect::Defect;
-use cluster::guards::last_copy::{SnapshotReceiver, TermEnds};
+use cluster::guards::last_copy::SnapshotReceiver;
 use cluster::{LogPoint, MemberTable};
 use rpc_wire::advice::AFTER_CORRUPTION;
 use storage::Error;
@@ -134,11 +134,9 @@ impl Bootstrap<'_> {
             return Ok(Err(lack.into()));
         }
 
-        let time_limit = dial::silence_max(self.settings);
-        let (terms, silence_max) = match self.inquiry().ask(source, &PeerQuestion::Terms, time_limit)? {
-            Ok(PeerReply { first: PeerAnswer::Terms(terms), .. }) => (terms, time_limit),
-            // An earlier release knows neither the question nor signs of life.
-            Err(DialError::UnknownProtocol) => (TermEnds::default(), FETCH_TIMEOUT),
+        let silence_max = dial::silence_max(self.settings);
+        let terms = match self.inquiry().ask(source, &PeerQuestion::Terms, silence_max)? {
+            Ok(PeerReply { first: PeerAnswer::Terms(terms), .. }) => terms,
             Ok(other) => return Ok(Err(other.complaint())),
             Err(why) => return Ok(Err(why)),
         };
@@ -171,7 +169,7 @@ impl Bootstrap<'_> {
     /// nothing.
     fn lack_of_space(&self, source: &PeerAddress) -> Result<Option<String>, StartError> {
         let reply = self.inquiry().ask(source, &PeerQuestion::StateBytes, self.settings.election)?;
-        // An earlier release does not know the question.
+        // The next question reports a member that does not answer.
         let Ok(PeerReply { first: PeerAnswer::StateBytes(needed), .. }) = reply else { return Ok(None) };
         let directory = &self.records.directory;
         if directory.room_to_receive()? < needed {

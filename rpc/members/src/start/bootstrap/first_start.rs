@@ -131,10 +131,7 @@ impl Bootstrap<'_> {
         let mut table = MemberTable::founding([(self.records.own.from, self.settings.peer_urls.clone())]);
         table.removed = MarkerFile(Entry::RemovedMembers).read_ids(self.dir)?;
         let flushed = self.records.directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?;
-        info!(
-            "this single node becomes a cluster of one; \
-             earlier releases open its directory only after a start with --replicated=false"
-        );
+        info!("this single node becomes a cluster of one");
         Ok(self.records.store.found(flushed, table)?)
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster::MemberTable;
-use cluster::guards::health::{FreeSpace, MemberHealth, PeerHealth};
+use cluster::guards::health::{MemberHealth, PeerHealth};
 use cluster::guards::identity::Reception;
 use futures_util::future::try_join;
 use rpc_net::threads::until_aligned_tick;
@@ -25,7 +25,7 @@ use crate::transport::dial_error::DialError;
 /// Clocks that differ more are worth a warning.
 const CLOCKS_APART_MS: u64 = 1000;
 
-/// The answer to a probe. Earlier releases tell less.
+/// The answer to a probe. A server that is no running member tells only whether it accepts the call.
 #[derive(Debug, Default)]
 pub(super) struct Probed {
     pub(super) reception: Reception,
@@ -159,7 +159,7 @@ impl Peers {
         }
     }
 
-    /// Probes once, and records the answer or the failure. A release without probes gives no report.
+    /// Probes once, and records the answer or the failure.
     pub(crate) async fn probe(&self, id: MemberId) -> Option<ProbeReport> {
         let turn = self.url_turn(id);
         let begun = Instant::now();
@@ -217,36 +217,18 @@ impl Peers {
         self.known().get(&id).is_some_and(|known| known.probed.is_some() && !known.is_old_release)
     }
 
-    /// Asks the newest question that the member's release knows.
     async fn ask_for_health(&self, id: MemberId) -> Result<Probed, DialError> {
-        for question in [PeerQuestion::Health, PeerQuestion::Probe, PeerQuestion::Members] {
-            let begun = Instant::now();
-            let answer = self.try_to_ask(id, &question).await;
-            let plain = Probed { reception: Reception::Accepts, round_trip: begun.elapsed(), ..Probed::default() };
+        let begun = Instant::now();
+        let answer = self.try_to_ask(id, &PeerQuestion::Health).await?;
+        let plain = Probed { reception: Reception::Accepts, round_trip: begun.elapsed(), ..Probed::default() };
 
-            return Ok(match answer {
-                Err(DialError::UnknownProtocol) => continue,
-                Err(why) => return Err(why),
-                Ok(PeerAnswer::Refused(refusal)) => Probed { reception: Reception::Refuses(refusal), ..plain },
-                Ok(PeerAnswer::Health(report, health, incarnation)) => {
-                    Probed { report: Some(report), health: Some(health), incarnation: Some(incarnation), ..plain }
-                }
-                Ok(PeerAnswer::Probed(report)) => {
-                    Probed { health: self.health_of_0_4_0(id, report.is_callable).await, report: Some(report), ..plain }
-                }
-                Ok(_) => plain,
-            });
-        }
-        Err(DialError::UnknownProtocol)
-    }
-
-    /// That release tells whether it has a trouble, but not which.
-    async fn health_of_0_4_0(&self, id: MemberId, is_callable: bool) -> Option<MemberHealth> {
-        let PeerAnswer::Applied(applied) = self.ask(id, &PeerQuestion::Applied).await else { return None };
-        let PeerAnswer::Condition(told) = self.ask(id, &PeerQuestion::Condition).await else { return None };
-
-        let free_space = if told.trouble.is_some() { FreeSpace::Short } else { FreeSpace::Enough };
-        Some(MemberHealth { applied, free_space, stall: None, has_leader: told.has_leader, is_callable })
+        Ok(match answer {
+            PeerAnswer::Refused(refusal) => Probed { reception: Reception::Refuses(refusal), ..plain },
+            PeerAnswer::Health(report, health, incarnation) => {
+                Probed { report: Some(report), health: Some(health), incarnation: Some(incarnation), ..plain }
+            }
+            _ => plain,
+        })
     }
 
     /// A member that alone cannot call is the broken one, so only the word of a quorum counts.

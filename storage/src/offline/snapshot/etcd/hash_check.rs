@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use crate::fs::File;
 use crate::locks::lock;
 use crate::model::error::Error;
-use crate::offline::snapshot::contents::{HASH_LEN, wrong};
+use crate::model::snapshot::{HASH_LEN, wrong};
 
 /// Read at once, in bytes.
 const STEP: usize = 1 << 20;

@@ -10,9 +10,10 @@ use crate::fs::File;
 use crate::model::access::Access;
 use crate::model::change::Change;
 use crate::model::error::Error;
+use crate::model::snapshot::{ALIGNMENT, HASH_LEN, RaisedAlarm, TimeMark, newer, wrong};
 use crate::model::types::{MemberId, Revision};
 use crate::offline::snapshot::bolt::Bolt;
-use crate::offline::snapshot::contents::{ALIGNMENT, FileContents, HASH_LEN, RaisedAlarm, TimeMark, newer, wrong};
+use crate::offline::snapshot::contents::FileContents;
 
 /// The newest storage version that is known: major and minor.
 const STORAGE_VERSION: (u64, u64) = (3, 7);

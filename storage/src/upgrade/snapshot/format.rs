@@ -1,9 +1,9 @@
-//! The bytes of snapshots of formats 1 and 2.
+//! The bytes of a snapshot of format 2.
 //!
 //! ```text
 //! offset  size  file; numbers are little-endian
 //!      0     8  magic "STERNSNP"
-//!      8     4  format: 2; 1 has no alarms and no marks
+//!      8     4  format: 2
 //!     12        blocks: the head, leases, changes, the end
 //!               zeros up to a multiple of 512
 //!           32  SHA-256 of everything before it
@@ -22,7 +22,7 @@
 //!               value length u32, create revision i64, version i64, lease i64 (all 0 for a deletion), key, value
 //!    4 end      compacted revision i64; counts u64 of leases, changes, keys live at the revision, and bytes of keys
 //!               and values; wrapping sums u64 of the CRC-32 of each lease and of each change;
-//!               since format 2: counts u64 of alarms and marks, then their two sums u64
+//!               counts u64 of alarms and marks, then their two sums u64
 //!    5 alarms   per alarm, in ascending order: member u64 (0 for the member that took the snapshot),
 //!               kind u8 (1 NOSPACE, 2 CORRUPT)
 //!    6 marks    per mark, in ascending order over all blocks: wall clock in ms u64, the revision reached by then i64
@@ -37,11 +37,11 @@ use crate::model::change::{Change, ChangeKind};
 use crate::model::error::Error;
 use crate::model::fields::Fields;
 use crate::model::request::AlarmKind;
+use crate::model::snapshot::{RaisedAlarm, TimeMark, newer, wrong};
 use crate::model::types::{LeaseId, MemberId, Revision, RevisionPair};
-use crate::offline::snapshot::contents::{RaisedAlarm, TimeMark, newer, wrong};
 
-pub(in crate::offline::snapshot) const MAGIC: [u8; 8] = *b"STERNSNP";
-/// The last format with blocks.
+pub(super) const MAGIC: [u8; 8] = *b"STERNSNP";
+/// The only format with blocks that a release wrote.
 pub(super) const FORMAT: u32 = 2;
 /// Magic and format.
 pub(super) const PREFIX_LEN: usize = 12;
@@ -149,15 +149,15 @@ fn checksum(fields: &[u8], content: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Checks the magic and returns the format. Errors: `Corrupt`; `Io` for a newer format.
-pub(super) fn read_prefix(bytes: [u8; PREFIX_LEN]) -> Result<u32, Error> {
+/// Checks the magic and the format. Errors: `Corrupt`; `Io` for a newer format.
+pub(super) fn check_prefix(bytes: [u8; PREFIX_LEN]) -> Result<(), Error> {
     let mut fields = Fields::new("snapshot", &bytes);
     if fields.array()? != MAGIC {
         return Err(wrong("it is not a snapshot of this store"));
     }
     match fields.le_u32()? {
-        0 => Err(wrong("format 0 never existed")),
-        known @ 1..=FORMAT => Ok(known),
+        found @ (0 | 1) => Err(wrong(format!("no release wrote format {found}"))),
+        FORMAT => Ok(()),
         found => Err(newer(found.into(), FORMAT.into())),
     }
 }
@@ -177,16 +177,14 @@ impl BlockHeader {
         Ok(BlockHeader { kind, number, len, checksum })
     }
 
-    /// Decodes the content in the given format and counts its items in `found`. Errors: `Corrupt`.
-    pub(super) fn read(&self, format: u32, content: &Bytes, found: &mut SnapshotEnd) -> Result<Block, Error> {
+    /// Decodes the content and counts its items in `found`. Errors: `Corrupt`.
+    pub(super) fn read(&self, content: &Bytes, found: &mut SnapshotEnd) -> Result<Block, Error> {
         let len = u32::try_from(content.len()).unwrap_or(u32::MAX);
         let fields: Vec<u8> = [self.kind, self.number, len].iter().flat_map(|field| field.to_le_bytes()).collect();
         if checksum(&fields, content) != self.checksum {
             return Err(wrong(format!("block {} does not match its checksum", self.number)));
         }
         let mut fields = Fields::new("snapshot", content);
-        // Files of format 1 end before these numbers.
-        let since_format_2 = |fields: &mut Fields<'_>| if format >= 2 { fields.le_u64() } else { Ok(0) };
         let block = match self.kind {
             HEAD => Block::Head(SnapshotHead {
                 cluster: fields.le_u64()?,
@@ -195,8 +193,8 @@ impl BlockHeader {
             }),
             LEASES => Block::Leases(read_leases(&mut fields, found)?),
             CHANGES => Block::Changes(read_changes(&mut fields, content, found)?),
-            ALARMS if format >= 2 => Block::Alarms(read_alarms(&mut fields, found)?),
-            MARKS if format >= 2 => Block::Marks(read_marks(&mut fields, found)?),
+            ALARMS => Block::Alarms(read_alarms(&mut fields, found)?),
+            MARKS => Block::Marks(read_marks(&mut fields, found)?),
             END => Block::End(SnapshotEnd {
                 compacted: Revision(fields.le_i64()?),
                 leases: fields.le_u64()?,
@@ -205,10 +203,10 @@ impl BlockHeader {
                 data_bytes: fields.le_u64()?,
                 lease_sum: fields.le_u64()?,
                 change_sum: fields.le_u64()?,
-                alarms: since_format_2(&mut fields)?,
-                marks: since_format_2(&mut fields)?,
-                alarm_sum: since_format_2(&mut fields)?,
-                mark_sum: since_format_2(&mut fields)?,
+                alarms: fields.le_u64()?,
+                marks: fields.le_u64()?,
+                alarm_sum: fields.le_u64()?,
+                mark_sum: fields.le_u64()?,
             }),
             kind => return Err(wrong(format!("block {} is of unknown kind {kind}", self.number))),
         };

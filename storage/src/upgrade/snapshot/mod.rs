@@ -1,4 +1,4 @@
-//! A snapshot of format 1 or 2, a file of blocks: checked whole, then read back in the order of the revisions.
+//! A snapshot of 0.1.0, a file of blocks: checked whole, then read back in the order of the revisions.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -6,28 +6,36 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use sha2::{Digest, Sha256};
 
-use super::contents::{ALIGNMENT, FileContents, HASH_LEN, RaisedAlarm, SnapshotInfo, TimeMark, imported, wrong};
 use crate::fs::File;
 use crate::memtable::rows::Lease;
 use crate::model::change::Change;
 use crate::model::error::Error;
+use crate::model::snapshot::{ALIGNMENT, HASH_LEN, RaisedAlarm, SnapshotInfo, TimeMark, wrong};
 use crate::model::types::{Revision, RevisionPair};
 
 mod format;
 
-pub(super) use format::MAGIC;
 use format::{BLOCK_HEADER_LEN, Block, BlockHeader, SnapshotEnd, SnapshotHead};
 
 /// A checked file. Memory: 8 bytes per block of about 512 KiB.
 #[derive(Debug)]
-pub(super) struct BlockFile {
+pub(crate) struct BlockFile {
     file: Arc<dyn File>,
     info: SnapshotInfo,
-    format: u32,
     /// The offsets of the blocks of marks, oldest first.
     mark_blocks: Vec<u64>,
     /// The offsets of the blocks of changes, newest first.
     blocks: Vec<u64>,
+}
+
+/// The part of a checked file that stays in memory.
+pub(crate) struct BlockContents {
+    pub(crate) info: SnapshotInfo,
+    /// The revisions that have a change in the file.
+    pub(crate) revisions: u64,
+    pub(crate) has_hash: bool,
+    pub(crate) leases: Vec<Lease>,
+    pub(crate) alarms: Vec<RaisedAlarm>,
 }
 
 /// A snapshot file open for reading.
@@ -37,24 +45,26 @@ struct Source<'a> {
 }
 
 impl BlockFile {
+    /// The first bytes of such a file.
+    pub(crate) const MAGIC: [u8; 8] = format::MAGIC;
+
     /// Checks each block's checksum, the order of changes and leases, counts and sums. Errors: `Corrupt`, `Io`.
-    pub(super) fn check(
+    pub(crate) fn check(
         file: Arc<dyn File>,
         len: u64,
         skip_hash_check: bool,
-    ) -> Result<(BlockFile, FileContents), Error> {
+    ) -> Result<(BlockFile, BlockContents), Error> {
         let mut walk = SnapshotWalk::default();
         let info = walk.all(&Source { file: &*file, len }, skip_hash_check)?;
-        let SnapshotWalk { format, leases, alarms, mark_blocks, blocks, revisions, .. } = walk;
-        let leases = leases.into_iter().map(imported).collect();
+        let SnapshotWalk { leases, alarms, mark_blocks, blocks, revisions, .. } = walk;
         let has_hash = !len.is_multiple_of(ALIGNMENT);
-        let contents = FileContents { info, revisions, has_hash, leases, alarms, ..FileContents::default() };
-        Ok((BlockFile { file, info, format, mark_blocks, blocks }, contents))
+        let contents = BlockContents { info, revisions, has_hash, leases, alarms };
+        Ok((BlockFile { file, info, mark_blocks, blocks }, contents))
     }
 
     /// Passes every change to `take` in ascending order. Errors: those of `take`; `Io`; `Corrupt` if the file changed
     /// since it was opened.
-    pub(super) fn each_change(&self, mut take: impl FnMut(Change) -> Result<(), Error>) -> Result<(), Error> {
+    pub(crate) fn each_change(&self, mut take: impl FnMut(Change) -> Result<(), Error>) -> Result<(), Error> {
         let source = Source { file: &*self.file, len: self.info.size_bytes };
         let mut found = SnapshotEnd::default();
         for offset in self.blocks.iter().rev() {
@@ -67,7 +77,7 @@ impl BlockFile {
     }
 
     /// Every mark in ascending order. Errors: as `each_change`.
-    pub(super) fn each_mark(&self, mut take: impl FnMut(TimeMark) -> Result<(), Error>) -> Result<(), Error> {
+    pub(crate) fn each_mark(&self, mut take: impl FnMut(TimeMark) -> Result<(), Error>) -> Result<(), Error> {
         let source = Source { file: &*self.file, len: self.info.size_bytes };
         let mut found = SnapshotEnd::default();
         for offset in &self.mark_blocks {
@@ -80,7 +90,7 @@ impl BlockFile {
     }
 
     fn read(&self, source: &Source<'_>, offset: u64, found: &mut SnapshotEnd) -> Result<Block, Error> {
-        source.block(offset).and_then(|(header, content, _)| header.read(self.format, &content, found))
+        source.block(offset).and_then(|(header, content, _)| header.read(&content, found))
     }
 }
 
@@ -114,7 +124,6 @@ impl Source<'_> {
 /// A walk over a whole file.
 #[derive(Default)]
 struct SnapshotWalk {
-    format: u32,
     hash: Sha256,
     offset: u64,
     number: u32,
@@ -133,7 +142,7 @@ struct SnapshotWalk {
 impl SnapshotWalk {
     fn all(&mut self, source: &Source<'_>, skip_hash_check: bool) -> Result<SnapshotInfo, Error> {
         let prefix = source.array(0)?;
-        self.format = format::read_prefix(prefix)?;
+        format::check_prefix(prefix)?;
         self.hash.update(prefix);
         self.offset = prefix.len() as u64;
         let end = loop {
@@ -180,7 +189,7 @@ impl SnapshotWalk {
         if header.number != self.number {
             return Err(wrong(format!("block {} where block {} belongs", header.number, self.number)));
         }
-        let block = header.read(self.format, &content, &mut self.found)?;
+        let block = header.read(&content, &mut self.found)?;
         match (block, self.head) {
             (Block::Head(head), None) => self.head = Some(head),
             (Block::Head(_), Some(_)) | (_, None) => return Err(wrong("its head is not its first block")),
