@@ -62,7 +62,7 @@ async fn a_refused_start_has_the_kind_of_its_cause() {
     let [used, unused] = ["used", "unused"].map(|name| dir.path().join(name));
     let first = on_a_free_port(&used).start().await.unwrap();
 
-    assert!(matches!(on_a_free_port(&used).start().await, Err(StartError::DataDir(_))));
+    assert!(matches!(on_a_free_port(&used).start().await, Err(StartError::Locked(_))));
     assert!(matches!(Server::builder(&unused).listen(first.endpoint()).start().await, Err(StartError::Listen(_))));
     let cluster = "--initial-cluster=default=http://127.0.0.1:1,other=http://127.0.0.1:2";
     for flag in ["--unknown", "--name x", "--data-dir=elsewhere", "--replicated", "--help", "--rejoin", cluster] {
