@@ -184,7 +184,6 @@ impl ClusterHandle {
     }
 
     /// Has the thread tick by itself, once per `period`, until the future is dropped.
-    #[doc(hidden)]
     pub async fn keep_time(self, clock: Arc<dyn Clock>, period: Duration) {
         let ticker = Arc::new(Mutex::new(Ticker::new(clock, period)));
         *self.cell.ticker.lock() = Arc::downgrade(&ticker);
@@ -212,31 +211,26 @@ impl ClusterHandle {
     }
 
     /// Sets [`Colleagues::lease_grace`].
-    #[doc(hidden)]
     pub fn set_lease_grace(&self, grace: Duration) {
         *self.shared.lease_grace.lock() = grace;
     }
 
     /// The highest term that this member has heard of. The view shows a term only after its fsync.
-    #[doc(hidden)]
     pub fn newest_term(&self) -> u64 {
         self.shared.newest_term.load(Ordering::SeqCst)
     }
 
     /// Why this member's writes do not commit although it knows a leader, if they do not.
-    #[doc(hidden)]
     pub fn write_blockage(&self) -> Option<WriteBlockage> {
         *self.shared.write_blockage.lock()
     }
 
     /// The members that avoid the leadership. Add this one to make it do so.
-    #[doc(hidden)]
     pub fn reluctant(&self) -> &ReluctantMembers {
         &self.shared.reluctant
     }
 
     /// Names the members that do not answer this one. Its leader does not resign in favour of a quorum that needs them.
-    #[doc(hidden)]
     pub fn set_absent(&self, members: BTreeSet<MemberId>) {
         *self.shared.absent.lock() = members;
     }
@@ -261,12 +255,6 @@ impl ClusterHandle {
     /// Begins to hand the leadership over, to the most advanced member if none is named. The view shows the result.
     pub async fn hand_over(&self, to: Option<MemberId>) {
         self.submit(NodeInput::HandOver(to)).await;
-    }
-
-    /// Pins the log from the committed position on, until a member that fetches a snapshot has caught up. Unlike this
-    /// call, [`ClusterHandle::begin_transfer`] releases the pin if the transfer fails.
-    pub async fn hold_for(&self, id: MemberId) {
-        self.submit(NodeInput::PinFor(id)).await;
     }
 
     /// Begins a resync: marks the database file as wrong for good, keeps log, term and vote, and ends the member as

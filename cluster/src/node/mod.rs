@@ -121,8 +121,6 @@ pub(crate) enum NodeInput {
     Change(AskedChange, oneshot::Sender<ChangeOutcome>),
     /// Hands the leadership to this member, or to the best one.
     HandOver(Option<MemberId>),
-    /// Pins the log for a member that fetches a snapshot.
-    PinFor(MemberId),
     Transfer(MemberId, TransferEvent),
     /// Begins a resync, for this reason.
     StartOver(String),
@@ -230,7 +228,6 @@ impl RaftNode {
     pub(crate) fn handle(&mut self, input: NodeInput) -> Result<(), Departure> {
         match input {
             NodeInput::Read(reply) => self.reads.add(reply),
-            NodeInput::PinFor(id) => self.pin_for(id),
             NodeInput::Transfer(id, step) => self.record_transfer(id, step),
             NodeInput::StartOver(reason) => return Err(self.start_over(&reason)),
             NodeInput::ShedLog => self.store.shed_for_others()?,

@@ -79,12 +79,6 @@ impl LogPins {
 }
 
 impl RaftNode {
-    /// Pins the log for a transfer whose end will not be reported.
-    pub(super) fn pin_for(&mut self, id: MemberId) {
-        let until = self.pins.now + CATCH_UP_ELECTIONS * self.settings.election_ticks;
-        self.pins.raise(id, self.store.committed().0).awaited_until = until;
-    }
-
     pub(super) fn record_transfer(&mut self, id: MemberId, event: TransferEvent) {
         let until = self.pins.now + START_ELECTIONS * self.settings.election_ticks;
         if event == TransferEvent::Begun {
