@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use storage::log::frame::{FrameBuffer, FrameHeader};
-use storage::log::{AppendError, Colleagues, FramePlace, Log, StoredFrame};
-use storage::{Digest, Error, LogId, Position};
+use storage::wal::frame::{FrameBuffer, FrameHeader};
+use storage::wal::{AppendError, Colleagues, FramePlace, StoredFrame, Wal};
+use storage::{Digest, Error, Position, WalId};
 
 use crate::handle::ClusterHandle;
 use crate::records::LogEntry;
@@ -14,7 +14,7 @@ use crate::store::RaftStore;
 #[derive(Debug)]
 pub struct SharedLog {
     /// The cluster's id.
-    pub id: LogId,
+    pub id: WalId,
     /// The member's copy of the log.
     pub store: RaftStore,
     /// `None` makes a log that can only be read.
@@ -33,8 +33,8 @@ impl SharedLog {
     }
 }
 
-impl Log for SharedLog {
-    fn id(&self) -> LogId {
+impl Wal for SharedLog {
+    fn id(&self) -> WalId {
         self.id
     }
 

@@ -4,7 +4,7 @@
 //! compaction at revision C ends reads below C. A version below C can then be deleted if it is a tombstone, or if its
 //! key has a newer version at or below C. Kept history delays that deletion.
 //!
-//! **This crate contains only rules, and deletes nothing.** `storage/src/base/write/sweep.rs` deletes the rows, and
+//! **This crate contains only rules, and deletes nothing.** `storage/src/db/write/sweep.rs` deletes the rows, and
 //! `docs/design/storage.md` shows which. The crate has no store and no clock: the caller passes sizes and the time, and
 //! executes the answer.
 //!
@@ -13,20 +13,18 @@
 //! | [`Retention`], [`Progress`] | the revision for `Keyspace::compact`; `Progress` records the results |
 //! | [`Fullness`], [`SparedRevisions`] | whether a store is nearly full, and which revisions are too young to compact |
 //! | [`Shrinking`] | when to call `Keyspace::defragment` or `flush` |
-//! | [`Scrubbing`] | when and how fast to call `Keyspace::scrub_step`, which looks for corruption |
+//! | [`Scrubbing`] | when and how fast to call `scrub_step`, which looks for corruption |
 //!
-//! `storage` also uses two hidden modules: `history` decides which kept history to drop, and `space` how to free space
+//! `storage` also uses two modules: [`history`] decides which kept history to drop, and [`space`] how to free space
 //! for a waiting put.
 
 mod ages;
 mod early;
-#[doc(hidden)]
 pub mod history;
 mod progress;
 mod retention;
 mod scrub;
 mod shrink;
-#[doc(hidden)]
 pub mod space;
 
 pub use early::{Fullness, SparedRevisions};

@@ -6,8 +6,9 @@ use std::path::Path;
 use etcd_client::Client;
 use kit::support::page::ask;
 use sternpost::embed::{Server, ServerBuilder, StartError};
-use sternpost::server::MemberDirectory;
-use sternpost::{Environment, Error, Keyspace, Put};
+use sternpost::environment::Environment;
+use sternpost::{Error, Keyspace, Put};
+use storage::MemberDirectory;
 
 fn on_a_free_port(dir: &Path) -> ServerBuilder {
     Server::builder(dir).listen("http://127.0.0.1:0")
@@ -61,7 +62,7 @@ async fn a_refused_start_has_the_kind_of_its_cause() {
     let [used, unused] = ["used", "unused"].map(|name| dir.path().join(name));
     let first = on_a_free_port(&used).start().await.unwrap();
 
-    assert!(matches!(on_a_free_port(&used).start().await, Err(StartError::DataDir(_))));
+    assert!(matches!(on_a_free_port(&used).start().await, Err(StartError::Locked(_))));
     assert!(matches!(Server::builder(&unused).listen(first.endpoint()).start().await, Err(StartError::Listen(_))));
     let cluster = "--initial-cluster=default=http://127.0.0.1:1,other=http://127.0.0.1:2";
     for flag in ["--unknown", "--name x", "--data-dir=elsewhere", "--replicated", "--help", "--rejoin", cluster] {
@@ -128,7 +129,12 @@ async fn a_locked_directory_is_named_and_a_cancelled_start_does_not_lock_it() {
     let server = on_a_free_port(dir.path()).start().await.unwrap();
 
     let refusal = on_a_free_port(dir.path()).start().await.unwrap_err();
-    assert!(refusal.is_locked() && refusal.to_string().contains(dir.path().to_str().unwrap()), "{refusal}");
-    assert!(!on_a_free_port(&dir.path().join("identity")).start().await.unwrap_err().is_locked());
+    assert!(
+        matches!(refusal, sternpost::embed::StartError::Locked(_))
+            && refusal.to_string().contains(dir.path().to_str().unwrap()),
+        "{refusal}"
+    );
+    let refusal = on_a_free_port(&dir.path().join("identity")).start().await.unwrap_err();
+    assert!(matches!(refusal, sternpost::embed::StartError::DataDir(_)), "{refusal}");
     server.shutdown().await.unwrap();
 }

@@ -5,7 +5,8 @@ use std::task::{Context, Waker};
 
 use sternpost::fs::SimFs;
 use sternpost::fs::sim::{Fault, FaultKind, Op};
-use sternpost::{DeleteRange, Error, Key, KeyRange, Options, Put, RangeEnd, Txn, WatchSpec};
+use sternpost::request::{Key, KeyRange, RangeEnd};
+use sternpost::{DeleteRange, Error, Options, Put, Txn, WatchSpec};
 
 use crate::{builder_on, new_keyspace, put};
 
@@ -85,7 +86,7 @@ fn a_compacted_start_is_the_error_of_every_batch() -> Result<(), Error> {
     keyspace.compact(new.0).wait()?;
     let mut watch = keyspace.watch(WatchSpec::key("key")?.starting_at(old))?;
     for _ in 0..2 {
-        assert_eq!(watch.next_batch().wait().err(), Some(Error::Compacted { asked: old.0, floor: new.0 }));
+        assert_eq!(watch.next_batch().wait().err(), Some(Error::Compacted { asked: old.0, compacted: new.0 }));
     }
     Ok(())
 }

@@ -1,12 +1,12 @@
 //! A snapshot replaces a member's files. If it lacks their writes, they are copied to `diverged/` first.
 //!
 //! A snapshot with a later term at an earlier position proves that the member's log is wrong. The sender's list of
-//! terms reveals more such cases. But the list of release 0.5.0 may have gaps, so the list alone never costs a member
+//! terms reveals more such cases. But a list that 0.5.0 stored may have gaps, so the list alone never costs a member
 //! its vote.
 
 use std::path::Path;
 
-use storage::data_dir::StartBan;
+use storage::dir::StartBan;
 use storage::fs::FileSystem;
 use storage::{Error, MemberDirectory, MemberId, Position};
 use tracing::error;
@@ -70,7 +70,7 @@ impl SnapshotReceiver<'_> {
         self.directory.receive(chunks, |position: Position| {
             if position.0 != point.index {
                 let reason = format!("the state was announced for {}", point.index);
-                return Err(Error::LogMismatch { position, reason });
+                return Err(Error::WalMismatch { position, reason });
             }
             self.store.go_on_from(point)
         })

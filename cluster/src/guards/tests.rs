@@ -5,10 +5,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use storage::data_dir::{DivergedFiles, Entry, inspect};
+use storage::dir::{DivergedFiles, Entry, inspect};
 use storage::fs::{FileSystem, OpenMode, SimFs};
-use storage::log::Standing;
-use storage::{Error, LogId, MemberId, Position};
+use storage::wal::Standing;
+use storage::{Error, MemberId, Position, WalId};
 
 use super::defect::{Defect, keep_files, store_departure};
 use super::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, PeerHealth, Stall};
@@ -71,7 +71,6 @@ fn a_member_admits_only_known_callers_that_mean_it() {
 
     for (case, caller, refusal) in [
         ("a member", call(member(B), A), None),
-        ("an earlier release", PeerGreeting { claim: None, ..call(member(B), A) }, None),
         ("a first start", call(member(LEARNER), A), None),
         ("a member of a newer table", from_newer_table, None),
         ("an unknown member", call(member(UNKNOWN), A), Some(Stranger)),
@@ -179,7 +178,7 @@ fn a_directory_is_anothers_if_the_flags_describe_another_member() {
 
 #[test]
 fn only_a_member_without_a_usable_log_needs_a_new_id() {
-    let mismatch = Error::LogMismatch { position: Position(1), reason: String::new() };
+    let mismatch = Error::WalMismatch { position: Position(1), reason: String::new() };
 
     for (found, defect, needs_new_id) in [
         (Defect::of_departure(&Departure::Behind), Defect::Behind, false),
@@ -332,13 +331,13 @@ fn a_reluctant_leader_gives_way_only_to_a_willing_voter_that_serves() {
 fn the_diverged_files_of_an_earlier_log_do_not_pass_for_a_copy() {
     let (disk, dir) = (SimFs::new(), Path::new("/data"));
     disk.create_dir(&Entry::Raft.path(dir)).unwrap();
-    let file = disk.open(&Entry::Base.path(dir), OpenMode::CreateNew).unwrap();
+    let file = disk.open(&Entry::Db.path(dir), OpenMode::CreateNew).unwrap();
     let last = LogPoint { index: 9, term: 3, table: table() };
 
     for (log, content) in [(1, b"old"), (2, b"new"), (2, b"new")] {
         file.write_at(0, content).unwrap();
-        let folder = keep_files(&disk, dir, LogId(log), &last).unwrap();
-        assert_eq!(disk.contents(Entry::Base.path(&folder)).unwrap(), content);
+        let folder = keep_files(&disk, dir, WalId(log), &last).unwrap();
+        assert_eq!(disk.contents(Entry::Db.path(&folder)).unwrap(), content);
     }
     assert_eq!(DivergedFiles::of(&disk, dir).list().unwrap().len(), 2);
 }

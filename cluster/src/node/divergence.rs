@@ -7,7 +7,7 @@
 //! second fsync per write. So after a crash, a member may take its last committed entries for uncommitted ones.
 
 use raft::prelude::{Entry, Message, MessageType};
-use storage::data_dir::StartBan;
+use storage::dir::StartBan;
 use tracing::{error, warn};
 
 use super::notes::MessageNotes;
@@ -15,7 +15,6 @@ use super::{Departure, RaftNode};
 
 impl Departure {
     /// The end of a member that has committed what its cluster lacks. The enum is closed, so the text marks this case.
-    #[doc(hidden)]
     pub fn diverged(reason: &str) -> Departure {
         Departure::Failed(format!(
             "{}{reason}, so a majority has lost writes that this member has; save them with `sternpost export etcd`, from \

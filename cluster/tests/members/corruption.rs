@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use storage::PutLease;
-use storage::data_dir::Entry;
+use storage::dir::Entry;
 use storage::fs::{FileSystem, OpenMode, SimFs};
 
 use crate::callers::REQUEST_TIMEOUT;
@@ -17,7 +17,7 @@ use crate::world::{ALL, World, others};
 const RANDOM_BYTES: usize = 64;
 
 fn database_file() -> PathBuf {
-    Entry::Base.path(data_dir())
+    Entry::Db.path(data_dir())
 }
 
 /// Flips a bit wherever the database file has these bytes.

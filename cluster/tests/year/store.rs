@@ -9,8 +9,8 @@ use cluster::{ClusterHandle, MemberTable, NodeSettings, RaftStore, SharedLog};
 use kit::Rng;
 use storage::fs::SimFs;
 use storage::{
-    Clock, Entropy, Environment, HistoryPolicy, Key, Keyspace, LogId, MemberDirectory, MemberId, Options, Position,
-    Tuning, block_on,
+    Clock, Entropy, Environment, HistoryPolicy, Key, Keyspace, MemberDirectory, MemberId, Options, Position, Tuning,
+    WalId, block_on,
 };
 
 /// The server's default for `--history-retention`.
@@ -94,7 +94,7 @@ impl Store {
         policy.skip = SKIPPED.iter().map(|prefix| Key::copy_of(prefix).unwrap()).collect();
         keyspace.keep_history(Some(policy)).unwrap();
         keyspace.compress_values(true).unwrap();
-        keyspace.barrier().unwrap();
+        keyspace.server().barrier().unwrap();
 
         let store = Store { keyspace, disk, role, clock, raft };
         store.maintain();
@@ -110,25 +110,25 @@ impl Store {
         if let Some(raft) = &self.raft {
             block_on(raft.tick());
         }
-        self.keyspace.look_after_files();
+        self.keyspace.maintenance().look_after_files();
         self.maintain();
     }
 
     /// Lets the maintenance thread work until it has no task left.
     pub(crate) fn maintain(&self) {
-        self.keyspace.rest();
-        wait_until("the maintenance ends", || self.keyspace.give_turn().is_none());
+        self.keyspace.hooks().rest();
+        wait_until("the maintenance ends", || self.keyspace.hooks().give_turn().is_none());
     }
 
     /// Waits until every overdue lease has expired. No lease may be in its last second.
     pub(crate) fn await_expiries(&self) {
         let is_living = |id| self.keyspace.lease_time_to_live(id, false).unwrap().is_some_and(|time| time.ttl > 0);
         wait_until("overdue leases expire", || {
-            self.keyspace.poke();
+            self.keyspace.hooks().poke();
             self.maintain();
             self.keyspace.leases().into_iter().all(is_living)
         });
-        self.keyspace.barrier().unwrap();
+        self.keyspace.server().barrier().unwrap();
     }
 
     pub(crate) fn compact_all(&self) {
@@ -147,7 +147,7 @@ impl Store {
 /// apart, as in a calm server.
 fn options(cache_bytes: usize) -> Options {
     Options {
-        recent_changes: 8000,
+        memtable_changes: 8000,
         cache_bytes,
         segment_bytes: SEGMENT_BYTES,
         batch_bytes: 64 << 10,
@@ -170,7 +170,7 @@ fn open_member(options: Options, environment: &Environment) -> (Keyspace, Cluste
     let settings = NodeSettings { id: MEMBER, election_ticks: 40, tail_bytes: SEGMENT_BYTES };
     let raft = ClusterHandle::start(settings, store.clone(), |_, _| false).unwrap();
     raft.allow_several_frames(true);
-    let log = SharedLog { id: LogId(CLUSTER), store, member: Some(raft.clone()) };
+    let log = SharedLog { id: WalId(CLUSTER), store, member: Some(raft.clone()) };
     (directory.open(Box::new(log)).unwrap(), raft)
 }
 

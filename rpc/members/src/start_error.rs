@@ -5,7 +5,7 @@ use std::fmt;
 use cluster::Departure;
 use cluster::guards::defect::Defect;
 use rpc_wire::advice::AFTER_CORRUPTION;
-use storage::data_dir::StartBan;
+use storage::dir::StartBan;
 
 /// Why a start ends, for a single node and a member alike. Each reason is one line.
 #[derive(Debug, thiserror::Error)]
@@ -48,7 +48,7 @@ impl fmt::Display for StartError {
         match self {
             StartError::Refused(why) | StartError::CannotJoin(why) => f.write_str(why),
             StartError::Banned(ban) => write!(f, "the file {} forbids a start: {}", ban.path.display(), ban.reason),
-            StartError::Storage(error @ (storage::Error::Corrupt { .. } | storage::Error::LogMismatch { .. })) => {
+            StartError::Storage(error @ (storage::Error::Corrupt { .. } | storage::Error::WalMismatch { .. })) => {
                 write!(f, "{error}; {AFTER_CORRUPTION}")
             }
             StartError::Storage(error) => error.fmt(f),

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::api::error::Error;
-use crate::api::types::{LeaseId, Position};
-use crate::apply::LeaseEvent;
 use crate::engine::lease_checkpoints::{CheckpointCount, Checkpoints};
 use crate::engine::pauses::Pauses;
 use crate::locks::lock;
-use crate::recent::rows::{Lease, LeaseRow};
+use crate::memtable::rows::{Lease, LeaseRow};
+use crate::model::error::Error;
+use crate::model::types::{LeaseId, Position};
+use crate::mvcc::apply::LeaseEvent;
 
 /// The most expiries per frame, so that a mass expiry does not delay clients. With 500, the p99 latency of puts is 42
 /// ms instead of 11 ms.
@@ -80,9 +80,9 @@ struct Timer {
     promised: Duration,
     renewed_at: Position,
     renewed: CheckpointCount,
-    /// A renewal since the grant or the start is in the log, so that a start gives the full TTL.
+    /// A renewal since the grant or the start is in the WAL, so that a start gives the full TTL.
     logged: bool,
-    /// The log says that its expiry has begun, so only a new term moves the deadline.
+    /// The WAL says that its expiry has begun, so only a new term moves the deadline.
     is_final: bool,
     /// Set while an expiry is pending. Contains the keep-alives that wait for its outcome.
     expiring: Option<Vec<oneshot::Sender<ExpiryOutcome>>>,
@@ -93,7 +93,7 @@ impl LeaseClock {
         LeaseClock { pauses, inner: Mutex::default() }
     }
 
-    /// Starts the clocks of the leases that base and log contain, `last_ms` being the time of the last frame.
+    /// Starts the clocks of the leases that database file and log contain, `last_ms` being the time of the last frame.
     pub(crate) fn start(&self, leases: &BTreeMap<LeaseId, LeaseRow>, last_ms: u64, now: Duration) {
         let mut inner = self.lock();
         for (id, row) in leases {
@@ -386,7 +386,7 @@ impl LeaseClockInner {
 
     /// Handles the start of a term: the lease goes on from the checkpoints, or else with its whole TTL and the grace.
     ///
-    /// A final lease keeps its keys for that time too, because a leader of release 0.5.0 may have renewed it.
+    /// A final lease keeps its keys for that time too, because the last leader may have renewed it.
     fn restarted(&mut self, id: LeaseId, renewed_at: Position, now: Duration, grace: Duration) {
         let Some(timer) = self.leases.get_mut(&id) else { return };
         if timer.is_final {

@@ -6,8 +6,6 @@
 //!                                                  frozen memtable ──> maintenance thread ──> database file
 //! ```
 //!
-//! The code calls the two memtables the *parts* of `recent`, and the database file `base`.
-//!
 //! | module | does |
 //! |---|---|
 //! | `queue` | keeps commands until the committer takes them, many at a time (group commit) |
@@ -24,9 +22,9 @@
 //! `fs/running_io.rs` lists the disk operations that have not returned. Four times a second, the *watchdog*
 //! (`watchdog.rs`) checks the oldest one, and wakes the writes that may have timed out.
 //!
-//! A long gap between two of those checks means that the process was paused. That time does not count against leases
+//! A long time between two of those checks means that the process was paused. That time does not count against leases
 //! (`pauses.rs`), and neither does a jump of the wall clock (`commit/frame_time.rs`). If the clock was set back,
-//! `apply/time.rs` corrects the recorded times of revisions. `wall_clock.rs` keeps a jump ahead from ageing them.
+//! `mvcc/apply/time.rs` corrects the recorded times of revisions. `wall_clock.rs` keeps a jump ahead from ageing them.
 //!
 //! # A corrupt database file
 //!
@@ -44,6 +42,7 @@ mod meter_updates;
 pub(crate) mod pauses;
 pub(crate) mod pins;
 pub(crate) mod queue;
+mod reports;
 pub(crate) mod retention;
 mod running_lists;
 pub(crate) mod sequencer;
@@ -51,4 +50,5 @@ pub(crate) mod shared;
 pub(crate) mod slow_writes;
 pub(crate) mod space;
 pub(crate) mod wall_clock;
+pub(crate) mod watch;
 pub(crate) mod watchdog;

@@ -18,10 +18,10 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::api::env::Clock;
-use crate::api::error::Error;
 use crate::engine::queue::Call;
 use crate::engine::shared::Shared;
+use crate::model::env::Clock;
+use crate::model::error::Error;
 
 /// etcd's timeout for a request.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(7);
@@ -151,8 +151,7 @@ impl Shared {
 
         // Otherwise they would fill the queue.
         self.queue.drop_commands(|queued| queued.is_withdrawn(now));
-        if self.sequencer.is_shared()
-            && stall.is_some_and(|wait| wait.path.starts_with(self.base().value_files().dir()))
+        if self.sequencer.is_shared() && stall.is_some_and(|wait| wait.path.starts_with(self.db().value_files().dir()))
         {
             // A renewal still needs the WAL with checkpoints, or if its client must log in first.
             self.lease_clock.extend_all(now);

@@ -10,9 +10,10 @@
 //! |---|---|
 //! | `writes.rs` | `put`, `delete_range`, `txn`; how a command reaches the committer's queue |
 //! | `reads.rs` | `range`, listings, read-only transactions |
-//! | `watches.rs` | `watch_stream`; `crate::watch` delivers its events |
+//! | `watches.rs` | `watch_stream`; `crate::engine::watch` delivers its events |
 //! | `compaction.rs` | `compact`, `wait_swept` |
 //! | `leases.rs` | grant, keep-alive, revoke |
+//! | `handles.rs` | the handles for the calls that only a server or a test makes |
 //! | `pending.rs` | `Pending`, the future that every write returns |
 //! | `committed.rs` | `Committed`, a finished write whose reply still lacks its reads |
 //!
@@ -29,22 +30,24 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 
-use crate::api::env::{Clock, Entropy};
-use crate::api::error::Error;
-use crate::api::reply::OpenReport;
-use crate::api::types::Revision;
-use crate::data_dir::{Directory, Identity};
+use crate::dir::{Directory, Identity};
 use crate::engine::shared::Shared;
+use crate::engine::watch::hub::Hub;
+use crate::keyspace::handles::TestHooks;
 use crate::keyspace::kept_history::compaction_plan::CompactionRule;
 use crate::keyspace::kept_history::plaintext::PlaintextSearch;
 use crate::keyspace::library::key_turns::KeyTurns;
 use crate::keyspace::lifecycle::open::Threads;
 use crate::keyspace::lifecycle::timers::Timers;
 use crate::keyspace::maintenance::auto_compaction::AutoCompactionStats;
-use crate::watch::hub::Hub;
+use crate::model::env::{Clock, Entropy};
+use crate::model::error::Error;
+use crate::model::reply::OpenReport;
+use crate::model::types::Revision;
 
 pub(crate) mod committed;
 mod compaction;
+pub(crate) mod handles;
 pub(crate) mod kept_history;
 pub(crate) mod leases;
 pub(crate) mod library;
@@ -53,6 +56,7 @@ pub(crate) mod maintenance;
 pub(crate) mod pending;
 mod reads;
 pub(crate) mod server;
+pub mod typed;
 mod watches;
 mod writes;
 
@@ -114,13 +118,6 @@ impl Keyspace {
         self.inner.shared.published().revision
     }
 
-    /// Makes leases and timeouts read the clock again. Call it after advancing a manual clock.
-    #[doc(hidden)]
-    pub fn poke(&self) {
-        self.inner.shared.queue.poke();
-        self.inner.timers.poke();
-    }
-
     /// A handle for futures and background work, which does not keep the keyspace open.
     pub(crate) fn unowned(&self) -> Keyspace {
         Keyspace { inner: self.inner.clone(), _owner: None }
@@ -136,6 +133,14 @@ impl Keyspace {
     fn while_open<T>(&self, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
         self.check_open()?;
         read().or_else(|error| self.check_open().and(Err(error)))
+    }
+}
+
+impl TestHooks<'_> {
+    /// Makes leases and timeouts read the clock again. Call it after advancing a manual clock.
+    pub fn poke(self) {
+        self.0.inner.shared.queue.poke();
+        self.0.inner.timers.poke();
     }
 }
 

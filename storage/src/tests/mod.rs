@@ -117,10 +117,11 @@ fn dir() -> PathBuf {
 /// Limits so small that everything happens often.
 fn small() -> Options {
     Options {
-        recent_bytes: 64 << 10,
-        recent_changes: 100,
+        memtable_bytes: 64 << 10,
+        memtable_changes: 100,
         cache_bytes: 1 << 20,
         segment_bytes: 64 << 10,
+        fixed_segments: false,
         queue_commands: 1000,
         queue_bytes: 8 << 20,
         batch_bytes: 16 << 10,
@@ -151,7 +152,7 @@ fn delete(name: &str) -> DeleteRange {
 /// Every change from `from` on, through a watch.
 fn history(keyspace: &Keyspace, from: i64) -> Vec<Arc<Change>> {
     let until = keyspace.revision();
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec { start: StartAt::Revision(from), ..WatchSpec::new(KeyRange::all()) });
     let mut seen: Vec<Arc<Change>> = Vec::new();
     while from <= until.0 && seen.last().is_none_or(|last| last.at.main < until) {
@@ -162,4 +163,9 @@ fn history(keyspace: &Keyspace, from: i64) -> Vec<Arc<Change>> {
         }
     }
     seen
+}
+
+/// The number of keys that would fit, if this error refuses a deletion.
+fn deletable_keys(error: &Error) -> Option<usize> {
+    if let Error::DeletionTooLarge { fitting_keys } = error { Some(*fitting_keys) } else { None }
 }

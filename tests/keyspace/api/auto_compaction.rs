@@ -13,7 +13,7 @@ fn in_fast_motion(machine: &Machine, keyspace: &Keyspace, work: impl FnOnce() + 
         let worker = scope.spawn(work);
         while !worker.is_finished() {
             // Time stands still for a queued compaction, which would time out otherwise.
-            keyspace.rest();
+            keyspace.hooks().rest();
             machine.clock.advance(Duration::from_millis(100));
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -123,21 +123,21 @@ fn the_file_shrinks_after_a_deletion() {
     }
     put(&keyspace, "quiet", "stays");
     keyspace.flush().unwrap();
-    let full = keyspace.status().base_bytes;
+    let full = keyspace.status().db_bytes;
     let deleted = keyspace.delete_range(DeleteRange::prefix("old/").unwrap()).wait().unwrap().revision;
 
     // Sweep and copy rest in proportion to their duration, so the clock stands still for them.
     machine.pass(&keyspace, 100);
     eventually(|| keyspace.status().compacted == deleted);
-    keyspace.wait_swept(deleted).unwrap();
+    keyspace.maintenance().wait_swept(deleted).unwrap();
 
     let files = || machine.disk.list("/data".as_ref()).unwrap().len();
     let without_copy = files();
     eventually(|| {
         machine.pass(&keyspace, u64::from(files() == without_copy));
-        keyspace.auto_compaction_stats().defragmentations > 0 && keyspace.status().base_bytes < full / 2
+        keyspace.auto_compaction_stats().defragmentations > 0 && keyspace.status().db_bytes < full / 2
     });
-    assert_eq!(keyspace.count_keys(), Ok(301));
+    assert_eq!(keyspace.server().count_keys(), Ok(301));
 }
 
 #[test]

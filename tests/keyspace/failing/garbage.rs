@@ -11,7 +11,7 @@ use storage::{DeleteRange, Error, Key, KeyRange, Keyspace, RangeRequest, Revisio
 use super::{Checked, open, put, tiny, verify_directory};
 
 pub fn suite(scope: &Arc<Scope>, seed: u64) -> Checked {
-    swept_no_further_than_base(scope)?;
+    swept_no_further_than_db(scope)?;
     deleted_for_good()?;
     deleted_at_the_floor()?;
     (0..6).try_for_each(|round| at_random(&mut Rng::new(seed.wrapping_mul(6).wrapping_add(round))))
@@ -23,7 +23,7 @@ fn delete(keyspace: &Keyspace, key: &str) -> Result<(), Error> {
 }
 
 /// Everything is compacted, but only a part of it is in base: the sweep goes as far as that.
-fn swept_no_further_than_base(scope: &Scope) -> Checked {
+fn swept_no_further_than_db(scope: &Scope) -> Checked {
     let disk = SimFs::new();
     let keyspace = open(&disk, tiny())?;
     // Few enough for one step, however small.
@@ -63,8 +63,8 @@ fn deleted_at_the_floor() -> Checked {
     keyspace.flush()?;
     let compacted = keyspace.revision();
     keyspace.compact(compacted.0).wait()?;
-    keyspace.wait_swept(compacted)?;
-    let stored = keyspace.stored_changes(compacted, compacted, 1 << 20)?;
+    keyspace.maintenance().wait_swept(compacted)?;
+    let stored = keyspace.server().stored_changes(compacted, compacted, 1 << 20)?;
     keyspace.close()?;
     if stored.len() == 1 {
         Ok(())
@@ -95,13 +95,13 @@ fn at_random(rng: &mut Rng) -> Checked {
                 let current = keyspace.revision().0;
                 compacted = rng.between(compacted.max(1), current).max(compacted);
                 if keyspace.compact(compacted).wait().is_ok() && rng.chance(50) {
-                    keyspace.wait_swept(Revision(compacted))?;
+                    keyspace.maintenance().wait_swept(Revision(compacted))?;
                 }
             }
         }
     }
     let compacted = keyspace.status().compacted;
-    keyspace.wait_swept(compacted)?;
+    keyspace.maintenance().wait_swept(compacted)?;
     nothing_is_left(&keyspace, compacted)?;
     keyspace.verify()?;
     Ok(keyspace.close()?)
@@ -112,7 +112,7 @@ fn at_random(rng: &mut Rng) -> Checked {
 fn nothing_is_left(keyspace: &Keyspace, compacted: Revision) -> Checked {
     let (mut kept, mut from) = (BTreeMap::new(), Revision(1));
     loop {
-        let changes = keyspace.stored_changes(from, compacted, 1 << 20)?;
+        let changes = keyspace.server().stored_changes(from, compacted, 1 << 20)?;
         let Some(last) = changes.last().map(|change| change.at.main) else { return Ok(()) };
         for change in &changes {
             let before: Option<&RevisionPair> = kept.get(&change.key);

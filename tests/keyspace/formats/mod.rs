@@ -12,6 +12,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
+mod upgrades;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,16 +44,9 @@ const ROWS: [Row; 12] = [
     ("new", "by a txn", false, 19, 19),
 ];
 
-fn stored() -> [PathBuf; 5] {
+fn stored() -> [PathBuf; 3] {
     let formats = Path::new(env!("CARGO_MANIFEST_DIR")).join("formats");
-    [
-        "log1_file1_snapshot1",
-        "log1_file2_snapshot2",
-        "log2_file3_snapshot2",
-        "log3_file3_snapshot2",
-        "log3_file4_snapshot3",
-    ]
-    .map(|name| formats.join(name))
+    ["log2_file3_snapshot2", "log3_file3_snapshot2", "log3_file4_snapshot3"].map(|name| formats.join(name))
 }
 
 fn environment() -> Environment {
@@ -83,7 +78,7 @@ fn at(keyspace: &Keyspace, revision: i64) -> Result<Vec<(String, String)>, Error
 
 /// Everything is there, with its history down to the compacted revision.
 fn check(keyspace: &Keyspace, stored: &Path) {
-    let access = keyspace.access();
+    let access = keyspace.server().access();
     if stored.ends_with("log3_file4_snapshot3") {
         assert_eq!((access.is_enabled(), access.revision(), access.users().count()), (true, 7, 2));
         for (name, role) in [("root", "root"), ("web", "shop")] {
@@ -122,13 +117,10 @@ fn goes_on(keyspace: &Keyspace) {
 
 #[test]
 fn a_directory_of_each_earlier_format_opens_whole_and_goes_on() {
-    let older: [&[u32]; 5] = [&[1, 1, 1], &[1, 2, 1], &[2, 1], &[1], &[1]];
-    for (stored, older) in stored().into_iter().zip(older) {
+    for stored in stored() {
         let scratch = TempDir::new().unwrap();
         let dir = scratch.path().join("data");
         copy(&stored.join("data"), &dir);
-        let found: Vec<u32> = Keyspace::older_formats(&dir, &environment()).iter().map(|format| format.found).collect();
-        assert_eq!(found, older);
         let keyspace = open(&dir);
         assert!(keyspace.status().opened.frames_replayed > 0);
         check(&keyspace, &stored);
@@ -140,7 +132,6 @@ fn a_directory_of_each_earlier_format_opens_whole_and_goes_on() {
         goes_on(&keyspace);
         // The next start reads what this version has added, too.
         keyspace.close().unwrap();
-        assert_eq!(Keyspace::older_formats(&dir, &environment()), []);
         let again = open(&dir);
         assert_eq!((again.revision(), at(&again, 16).unwrap().len()), (Revision(21), before.len()));
         again.verify().unwrap();
@@ -186,7 +177,10 @@ fn a_directory_with_kept_history_opens_with_its_floors() {
     copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/file5"), &dir);
     let keyspace = open(&dir);
     let view = keyspace.history();
-    assert_eq!(["kept", "forgotten", "/registry/leases/a"].map(|key| view.floor_of(key.as_bytes()).0), [1, 7, 7]);
+    assert_eq!(
+        ["kept", "forgotten", "/registry/leases/a"].map(|key| view.oldest_retained_of(key.as_bytes()).0),
+        [1, 7, 7]
+    );
     let (found, _) = view.scan(&KeyRange::all(), Revision(4), 10).unwrap();
     assert_eq!(found.iter().map(|version| view.fetch(version).unwrap().value).collect::<Vec<_>>(), ["old"]);
     keyspace.verify().unwrap();
@@ -207,7 +201,7 @@ fn a_directory_with_values_in_the_log_opens_whole() {
                 .into_iter()
                 .eq((10..22).map(|nth| (format!("k{nth}"), nth.to_string().repeat(4000))))
         );
-        assert_eq!(keyspace.history().floor(), Revision(1));
+        assert_eq!(keyspace.history().oldest_retained(), Revision(1));
         keyspace.verify().unwrap();
         keyspace.defragment().wait().unwrap();
     }
@@ -238,7 +232,7 @@ fn a_directory_with_users_leases_history_and_values_in_the_log_opens_whole() {
         assert_eq!(keyspace.revision(), Revision(7));
         assert!(at(&keyspace, 7).unwrap() == expected);
 
-        let access = keyspace.access();
+        let access = keyspace.server().access();
         assert!(access.is_enabled() && access.user("web").unwrap().roles.contains("shop"));
         assert_eq!(access.role("shop").unwrap().permissions().first().unwrap().key, "colour");
 
@@ -269,10 +263,10 @@ fn a_directory_with_compressed_values_and_differences_opens_whole() {
     let squares: Vec<String> = (0..30).map(|number| (number * number).to_string()).collect();
     let common = r#"{"f:metadata":{"f:labels":{".":{},"f:app":{}}}} "#.repeat(20) + &squares.join(" ");
     let keyspace = open(&dir);
-    assert!(keyspace.bytes_saved_by_compression() > 10_000);
-    let view = keyspace.uneven_history();
-    assert!(view.floor() == Revision(1) && (6..30).contains(&view.even_floor().0));
-    for (key, first, kept) in [("quiet", 2, 2..=4), ("busy", 5, view.even_floor().0..=34)] {
+    assert!(keyspace.maintenance().bytes_saved_by_compression() > 10_000);
+    let view = keyspace.server().uneven_history();
+    assert!(view.oldest_retained() == Revision(1) && (6..30).contains(&view.oldest_retained_of_all().0));
+    for (key, first, kept) in [("quiet", 2, 2..=4), ("busy", 5, view.oldest_retained_of_all().0..=34)] {
         for revision in kept {
             let (found, _) = view.scan(&KeyRange::single(Key::new(key).unwrap()), Revision(revision), 1).unwrap();
             let value = view.fetch(found.first().unwrap()).unwrap().value;
@@ -306,33 +300,27 @@ fn the_stored_size_of_the_data_is_that_of_a_new_count() {
 /// 2 and 3: `gone` is `first`, then `second`; 4: it is deleted; 5 to 24: the versions 1 to 20 of `busy`; compacted at 24.
 /// The table `kept_index` has the row of `gone`, and the older row of `busy`.
 #[test]
-fn a_directory_with_a_table_of_kept_rows_opens_whole_also_after_a_downgrade() {
+fn a_directory_with_a_table_of_kept_rows_opens_whole() {
     let scratch = TempDir::new().unwrap();
-    let [stored, merged] = ["stored", "merged"].map(|name| scratch.path().join(name));
-    for dir in [&stored, &merged] {
-        copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/file7_kept_index"), dir);
-    }
-    assert_eq!(storage::tools::merge_kept_index(&merged, &environment().fs).unwrap(), 2);
+    let dir = &scratch.path().join("data");
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/file7_kept_index"), dir);
+    let report = storage::verify(dir, &environment().fs, 1 << 20).unwrap();
+    assert_eq!((report.revision, report.damage), (Revision(24), vec![]));
 
-    for dir in [&stored, &merged] {
-        let report = storage::verify(dir, &environment().fs, 1 << 20).unwrap();
-        assert_eq!((report.revision, report.damage), (Revision(24), vec![]));
+    let keyspace = open(dir);
+    assert_eq!(at(&keyspace, 24).unwrap(), [("busy".to_owned(), "version 20".to_owned())]);
+    assert!(matches!(at(&keyspace, 23), Err(Error::Compacted { .. })));
 
-        let keyspace = open(dir);
-        assert_eq!(at(&keyspace, 24).unwrap(), [("busy".to_owned(), "version 20".to_owned())]);
-        assert!(matches!(at(&keyspace, 23), Err(Error::Compacted { .. })));
-
-        let view = keyspace.history();
-        let kept = |key: &'static str, revision: i64| {
-            let (found, _) = view.scan(&KeyRange::single(Key::new(key).unwrap()), Revision(revision), 1).unwrap();
-            found.into_iter().next().unwrap()
-        };
-        assert_eq!(view.fetch(&kept("gone", 2)).unwrap().value, "first");
-        assert_eq!(view.fetch(&kept("gone", 3)).unwrap().value, "second");
-        assert!(kept("gone", 4).is_deletion());
-        for version in 1..=20 {
-            assert_eq!(view.fetch(&kept("busy", version + 4)).unwrap().value, format!("version {version}"));
-        }
+    let view = keyspace.history();
+    let kept = |key: &'static str, revision: i64| {
+        let (found, _) = view.scan(&KeyRange::single(Key::new(key).unwrap()), Revision(revision), 1).unwrap();
+        found.into_iter().next().unwrap()
+    };
+    assert_eq!(view.fetch(&kept("gone", 2)).unwrap().value, "first");
+    assert_eq!(view.fetch(&kept("gone", 3)).unwrap().value, "second");
+    assert!(kept("gone", 4).is_deletion());
+    for version in 1..=20 {
+        assert_eq!(view.fetch(&kept("busy", version + 4)).unwrap().value, format!("version {version}"));
     }
 }
 

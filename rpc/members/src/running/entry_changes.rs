@@ -15,7 +15,7 @@ use tracing::info;
 
 use super::membership::Membership;
 use crate::member_ids::{IdSeed, Role, marked};
-use crate::protocol::{ChangedCluster, EntryChange, Login, PeerGreeting, RejoinAnswer, RejoinQuestion};
+use crate::protocol::{ChangedCluster, EntryChange, Login, RejoinAnswer, RejoinQuestion};
 use crate::transport::outsider::{Occupant, Outsider};
 use rpc_auth::Passwords;
 
@@ -30,7 +30,6 @@ impl Membership {
     pub(crate) async fn answer_outsider(
         &self,
         question: RejoinQuestion,
-        greeting: &PeerGreeting,
         login: Option<Login>,
         mut origin: CallOrigin,
     ) -> RejoinAnswer {
@@ -41,13 +40,11 @@ impl Membership {
             return RejoinAnswer::Refused(explain(ChangeRefusal::NotNow));
         }
         if !matches!(question.change, EntryChange::Swap { .. }) {
-            if !matches!(self.in_time(self.keyspace.caught_up()).await, Ok(Ok(()))) {
+            if !matches!(self.in_time(self.keyspace.replica().caught_up()).await, Ok(Ok(()))) {
                 return RejoinAnswer::Refused(explain(ChangeRefusal::Unhealthy));
             }
-            match self.check_resize(login, &mut origin, &question.change).await {
-                Ok(()) => {}
-                Err(why) if greeting.claim.is_some() => return RejoinAnswer::Forbidden(why),
-                Err(why) => return RejoinAnswer::Refused(why),
+            if let Err(why) = self.check_resize(login, &mut origin, &question.change).await {
+                return RejoinAnswer::Forbidden(why);
             }
         }
 
@@ -85,7 +82,7 @@ impl Membership {
             return Err("it runs without --rejoin; change its members with `sternpost member add` and `member remove`"
                 .to_owned());
         }
-        let access = self.keyspace.access();
+        let access = self.keyspace.server().access();
         if !access.is_enabled() || self.peers.settings.has_mutual_tls() {
             return Ok(());
         }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use rpc_net::threads::on_own_thread;
-use storage::data_dir::{DivergedFiles, Replacement};
+use storage::dir::{DivergedFiles, Replacement};
 use storage::fs::RealFs;
 use storage::{Keyspace, MemberId};
 use tokio::sync::Semaphore;
@@ -77,13 +77,13 @@ impl Membership {
     async fn erase_at(&self, id: MemberId) -> Vec<String> {
         match self.ask(id, PeerQuestion::Erase).await {
             PeerAnswer::Erased(remains) => remains,
-            _ => all_files("it does not answer, or runs an earlier release"),
+            _ => all_files("it does not answer"),
         }
     }
 
     /// Erases the files of this member, once it knows what was forgotten.
     pub(super) async fn erase(&self) -> Vec<String> {
-        match self.in_time(self.keyspace.caught_up()).await {
+        match self.in_time(self.keyspace.replica().caught_up()).await {
             Ok(Ok(())) => [erase_here(&self.keyspace, &self.server).await, kept_folders(&self.dir)].concat(),
             Ok(Err(error)) => all_files(&error.to_string()),
             Err(_) => all_files("it has not caught up with the leader"),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster::guards::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, PeerHealth, Stall};
 use rpc_net::threads::until_aligned_tick;
 use rpc_wire::status;
-use storage::log::Standing;
+use storage::wal::Standing;
 use storage::{Alarm, AlarmKind, Keyspace};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
@@ -94,7 +94,7 @@ impl Membership {
             }
 
             self.peers.metrics.peers.set_stalled(self.stall_reason().is_some());
-            let is_short = self.keyspace.is_volume_short();
+            let is_short = self.keyspace.maintenance().is_volume_short();
             match (std::mem::replace(&mut was_short, is_short), is_short) {
                 (false, true) => warn!("{VOLUME_SHORT}"),
                 (true, false) => info!("the volume of this member has room for puts again"),
@@ -126,7 +126,7 @@ impl Membership {
         match action {
             HealthAction::SetStall(stall) => self.set_stall(stall),
             HealthAction::SetVolumeNeeded(is_needed) => {
-                self.keyspace.set_volume_needed(is_needed);
+                self.keyspace.replica().set_volume_needed(is_needed);
                 if is_needed {
                     warn!(
                         "no quorum of members has free space, so this member raises NOSPACE; delete keys, or enlarge the volumes"
@@ -147,10 +147,10 @@ impl Membership {
                 self.handle.hand_over(Some(successor)).await;
             }
             HealthAction::ClearAlarm(member) => {
-                drop(self.keyspace.set_alarm(Alarm { member, kind: AlarmKind::NoSpace }, false).await);
+                drop(self.keyspace.server().set_alarm(Alarm { member, kind: AlarmKind::NoSpace }, false).await);
             }
             HealthAction::ClearShortage(member) => {
-                if self.keyspace.clear_shortage_of(member).await == Ok(true) {
+                if self.keyspace.replica().clear_shortage_of(member).await == Ok(true) {
                     info!(member = self.peers.label(member), "cleared the NOSPACE alarm of an absent member");
                 }
             }

@@ -15,7 +15,7 @@ use cluster::{
 use parking_lot::Mutex;
 use rpc_wire::status;
 use storage::fs::RealFs;
-use storage::log::Standing;
+use storage::wal::Standing;
 use storage::{Keyspace, MemberId};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -23,7 +23,7 @@ use tonic::Status;
 use tracing::{error, info, warn};
 
 use super::displacement::ServedKeyspace;
-use super::lease_grace::GraceWindow;
+use super::lease_grace::GracePeriod;
 use super::readiness::Readiness;
 use crate::protocol::{KeysHash, PeerAnswer, PeerQuestion};
 use crate::transport::peers::Peers;
@@ -54,7 +54,7 @@ pub struct Membership {
     /// The leader that granted the last renewal.
     pub(crate) last_renewer: Mutex<Option<MemberId>>,
     /// Set while this leader waits for an overdue confirmation of its quorum.
-    pub(crate) grace_window: watch::Sender<Option<GraceWindow>>,
+    pub(crate) grace_period: watch::Sender<Option<GracePeriod>>,
     pub(crate) started: Instant,
     /// Only an operator clears NOSPACE.
     pub(crate) has_sticky_alarms: bool,
@@ -172,7 +172,7 @@ impl Membership {
         let own = Publication { name, client_urls, directory, log_version: LOG_VERSION };
         // Reads fail once the member has departed, and the departure has the better words.
         let arrival = async {
-            self.keyspace.caught_up().await.ok()?;
+            self.keyspace.replica().caught_up().await.ok()?;
             if self.compare_state_at_start().await == Verdict::Outvoted {
                 // The member departs to fetch a snapshot, and must not serve meanwhile.
                 return None;
@@ -181,7 +181,7 @@ impl Membership {
                 return Some(Ok(()));
             }
             let published = self.change_whenever(self.id(), MemberChange::Publish(own)).await;
-            self.keyspace.caught_up().await.ok()?;
+            self.keyspace.replica().caught_up().await.ok()?;
             Some(published.map(drop).map_err(|refusal| refusal.message().to_owned()))
         };
         match arrival.await {

@@ -6,7 +6,7 @@ use cluster::Departure;
 use cluster::guards::identity::PeerGreeting;
 use futures_util::future::join_all;
 use rpc_net::meters::RareLine;
-use storage::data_dir::Entry;
+use storage::dir::Entry;
 use tokio::time::sleep;
 use tracing::{error, warn};
 
@@ -27,7 +27,7 @@ impl Membership {
         if !is_outgrown(&self.view().table) || !is_outgrown(&self.handle.store().newest_table()) {
             return false;
         }
-        // A table that 0.4.0 has forced has no higher edition than the abandoned cluster's.
+        // A table that 0.4.0 stored after `--force-new-cluster` has no higher edition than the abandoned cluster's.
         if !self.view().table.removed.is_empty() && self.cluster_report_at(&caller.peer_urls).await.is_none() {
             return false;
         }

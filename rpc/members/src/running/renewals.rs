@@ -25,9 +25,8 @@ static CHECKS: Semaphore = Semaphore::const_new(4);
 impl Membership {
     /// Asks until a member renews, and returns the TTL; 0 if there is no such lease.
     ///
-    /// A leader gives no reason for a refusal, and that of release 0.2.0 does not know the question. So
-    /// `authorized_here` joins in after a refusal of the likely leader. It catches up, and checks the caller's rights
-    /// itself.
+    /// A leader gives no reason for a refusal. So `authorized_here` joins in after a refusal of the likely leader. It
+    /// catches up, and checks the caller's rights itself.
     pub(super) async fn renew_anywhere(
         &self,
         caller: Caller,
@@ -108,23 +107,23 @@ impl Membership {
 
     /// The leader's side. If the renewal has had to catch up, the second check sees the lease's keys.
     pub(super) async fn renew_for(&self, caller: Caller, id: LeaseId) -> Option<i64> {
-        if !self.leads() && !self.is_in_grace_window() {
+        if !self.leads() && !self.is_in_grace_period() {
             return None;
         }
 
         self.check_renewal(&caller, id).await?;
         let ttl = tokio::select! {
             biased;
-            ttl = self.renew_in_grace_window(id) => ttl,
+            ttl = self.renew_in_grace_period(id) => ttl,
             confirmed = self.keyspace.lease_keep_alive(id) => confirmed.ok()?.unwrap_or(0),
         };
         self.check_renewal(&caller, id).await.map(|()| ttl)
     }
 
-    /// The same after all acknowledged writes. Members of release 0.6.0 pass the revision on.
+    /// The same after all acknowledged writes.
     pub(super) async fn catch_up_and_renew_for(&self, caller: Caller, id: LeaseId) -> Option<Renewal> {
         let ttl = self.renew_for(caller.clone(), id).await?;
-        self.keyspace.caught_up().await.ok()?;
+        self.keyspace.replica().caught_up().await.ok()?;
         self.check_renewal(&caller, id).await?;
 
         // A grant or a revocation may have come between the renewal and this revision.
@@ -134,7 +133,7 @@ impl Membership {
     }
 
     async fn check_renewal(&self, caller: &Caller, id: LeaseId) -> Option<()> {
-        if self.keyspace.access().check_root(caller).is_ok() {
+        if self.keyspace.server().access().check_root(caller).is_ok() {
             return Some(());
         }
         let keyspace = self.keyspace.clone();
@@ -142,7 +141,7 @@ impl Membership {
         let permit = CHECKS.acquire().await.ok()?;
         let check = move || {
             let _permit = permit;
-            keyspace.on_behalf_of(caller).check_keep_alive(id)
+            keyspace.server().on_behalf_of(caller).check_keep_alive(id)
         };
         tokio::task::spawn_blocking(check).await.ok()?.ok()?.ok()
     }

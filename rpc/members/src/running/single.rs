@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use cluster::{MemberChange, MemberRow, MemberTable};
 use parking_lot::Mutex;
 use rpc_wire::status;
-use storage::log::Standing;
+use storage::wal::Standing;
 use storage::{Error, Keyspace, MemberId};
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
@@ -71,7 +71,7 @@ impl SingleNode {
 
     /// Errors: `Stopped` on a connection that has outlived the single node, which lacks the writes of the member.
     pub(super) fn barrier(&self) -> Result<(), Error> {
-        if self.is_retired.load(Ordering::SeqCst) { Err(Error::Stopped) } else { self.keyspace.barrier() }
+        if self.is_retired.load(Ordering::SeqCst) { Err(Error::Stopped) } else { self.keyspace.server().barrier() }
     }
 
     /// Returns the table after the change.

@@ -7,7 +7,7 @@ use cluster::Departure;
 use cluster::guards::defect::Defect;
 use serde::{Deserialize, Serialize};
 use storage::Error;
-use storage::data_dir::{Entry, inspect};
+use storage::dir::{Entry, inspect};
 use storage::fs::RealFs;
 
 use crate::marker_file::MarkerFile;
@@ -71,7 +71,7 @@ impl NodeFlags {
             StartError::Banned(ban) => RestartOrder::new(Defect::Unusable, &ban.reason),
             StartError::Defective { defect, error, .. } => RestartOrder::new(*defect, error),
             StartError::Storage(error) if has_others => RestartOrder::new(Defect::of_keyspace(error)?, error),
-            StartError::Storage(error @ (Error::Corrupt { .. } | Error::LogMismatch { .. })) => {
+            StartError::Storage(error @ (Error::Corrupt { .. } | Error::WalMismatch { .. })) => {
                 RestartOrder::new(Defect::Unusable, error)
             }
             _ => return None,

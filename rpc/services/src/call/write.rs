@@ -11,8 +11,8 @@ use rpc_net::audit::{AuditRecorder, CallFacts};
 use rpc_wire::pb::etcdserverpb::ResponseHeader;
 use rpc_wire::status;
 use storage::access::Judged;
-use storage::log::DirectoryLoss;
 use storage::upkeep::{CompactionCause, CompactionPlan};
+use storage::wal::DirectoryLoss;
 use storage::{
     Committed, DeleteRange, DeleteRangeReply, Error, LeaseGrantReply, OnBehalf, Pending, Put, PutReply, Revision,
     ToTheEnd, Txn, TxnReply,
@@ -86,7 +86,7 @@ impl Call {
         cause: CompactionCause,
     ) -> Result<CompactionPlan, Status> {
         // An apiserver may have announced its compaction through another member.
-        let caught_up = self.context.config.node.in_time(self.context.keyspace.caught_up()).await;
+        let caught_up = self.context.config.node.in_time(self.context.keyspace.replica().caught_up()).await;
         caught_up.map_err(|error| self.write_failure(&error))?;
 
         let plan = self.context.read_blocking(move |context, permit| {
@@ -122,7 +122,7 @@ impl Call {
     }
 
     fn submit<T>(&self, write: impl FnOnce(OnBehalf<'_>) -> Pending<T>) -> Pending<T> {
-        write(self.context.keyspace.on_behalf_of(self.caller.clone()))
+        write(self.context.keyspace.server().on_behalf_of(self.caller.clone()))
     }
 
     /// Reports the error of a write, and returns its status.

@@ -46,9 +46,9 @@ impl History for HistoryService {
             call.check(|rights| rights.check_read(range))?;
         }
 
-        let now_ms = self.0.keyspace.wall_ms();
+        let now_ms = self.0.keyspace.server().wall_ms();
         // A caller that asks for no gaps must not be led below one.
-        let view_of = if range.is_some() { Keyspace::uneven_history } else { Keyspace::history };
+        let view_of = if range.is_some() { uneven_history } else { Keyspace::history };
         let read = self.read_in(view_of, move |view, _| match undated(view, &request, now_ms)? {
             Some(refusal) => Ok(Err(refusal)),
             None => resolve(view, &request, range.as_ref(), now_ms).map(Ok),
@@ -139,7 +139,7 @@ impl HistoryService {
         &self,
         read: impl FnOnce(&HistoryView, &dyn ReadPermit) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Status> {
-        self.read_in(Keyspace::uneven_history, read).await
+        self.read_in(uneven_history, read).await
     }
 
     async fn read_in<T: Send + 'static>(
@@ -150,7 +150,9 @@ impl HistoryService {
         let reading = self.0.read_blocking(move |context, permit| {
             let view = view_of(&context.keyspace);
             match read(&view, permit) {
-                Err(Error::Compacted { .. }) => Err(status::below_oldest_retained(moment(&view, view.floor())?).into()),
+                Err(Error::Compacted { .. }) => {
+                    Err(status::below_oldest_retained(moment(&view, view.oldest_retained())?).into())
+                }
                 other => Ok(other?),
             }
         });
@@ -164,8 +166,8 @@ impl HistoryService {
         let range = keys.range.clone();
         let chunks = stream::try_unfold((self.clone(), keys, walk), |(service, keys, mut walk)| async move {
             let read = service.read(|view, permit| {
-                let busy = view.gaps(&keys.range).filter(|gap| gap.is_busy);
-                let lacks_busy_below = busy.map(|gap| gap.begins.0).max().unwrap_or(0);
+                let evicted = view.gaps(&keys.range).filter(|gap| gap.is_evicted());
+                let lacks_busy_below = evicted.map(|gap| gap.begins.0).max().unwrap_or(0);
                 let chunk = walk.next(view, &keys, permit)?.map(|changes| pb::Changes { changes, lacks_busy_below });
                 Ok((chunk, keys, walk))
             });
@@ -191,8 +193,8 @@ fn undated(view: &HistoryView, request: &pb::ResolveRequest, now_ms: u64) -> Res
         _ => return Ok(None),
     };
 
-    let around = view.undated_at(time_ms)?.filter(|around| *around.end() > view.floor());
-    Ok(around.map(|around| status::undated(view.floor().max(*around.start()).0, around.end().0)))
+    let around = view.undated_at(time_ms)?.filter(|around| *around.end() > view.oldest_retained());
+    Ok(around.map(|around| status::undated(view.oldest_retained().max(*around.start()).0, around.end().0)))
 }
 
 fn resolve(
@@ -201,7 +203,7 @@ fn resolve(
     range: Option<&KeyRange>,
     now_ms: u64,
 ) -> Result<pb::ResolveResponse, Error> {
-    let oldest_retained = moment(view, view.floor())?;
+    let oldest_retained = moment(view, view.oldest_retained())?;
     let now = pb::Moment { revision: view.current().0, time_ms: now_ms };
     let at =
         |time_ms| view.revision_at(time_ms).map(|found| pb::Moment { revision: found.unwrap_or_default().0, time_ms });
@@ -221,9 +223,9 @@ fn resolve(
                 key: gap.range.start.bytes().max(range.start.bytes()).clone(),
                 is_single_key: gap.range.end == RangeEnd::SingleKey || range.end == RangeEnd::SingleKey,
                 begins: gap.begins.0,
-                is_busy: gap.is_busy,
-                keeps_deletions: gap.keeps_deletions,
-                begins_ms: if gap.is_busy { moment(view, gap.begins)?.time_ms } else { 0 },
+                is_busy: gap.is_evicted(),
+                keeps_deletions: gap.keeps_deletions(),
+                begins_ms: if gap.is_evicted() { moment(view, gap.begins)?.time_ms } else { 0 },
             })
         })
     });
@@ -235,6 +237,10 @@ fn resolve(
         gaps: gaps.collect::<Result<_, Error>>()?,
         bytes,
         bytes_max,
-        quiet_floor: Some(moment(view, view.quiet_floor())?),
+        quiet_floor: Some(moment(view, view.oldest_retained_if_quiet())?),
     })
+}
+
+fn uneven_history(keyspace: &Keyspace) -> HistoryView {
+    keyspace.server().uneven_history()
 }

@@ -82,7 +82,7 @@ impl OwnerWatch<'_> {
 
         for claim in log.since(&self.seen) {
             // The store of a rival timeline may restart.
-            if let Claim::Ask { line: timeline, resumes } = claim
+            if let Claim::Ask { timeline, resumes } = claim
                 && resumes.is_none_or(|resumed| resumed == self.timeline)
             {
                 self.refuse(&log, timeline, context)?;
@@ -96,7 +96,7 @@ impl OwnerWatch<'_> {
     fn refuse(&self, log: &ClaimLog, timeline: TimelineId, context: &JobContext) -> Result<(), ArchiveError> {
         // The question may be that of the next leader of this very cluster.
         self.work.settled_revision()?;
-        if !self.work.keyspace().keeps_time() || !context.is_wanted() {
+        if !self.work.keyspace().replica().keeps_time() || !context.is_wanted() {
             return Err(ArchiveError::Cancelled);
         }
 

@@ -21,12 +21,9 @@ pub use recognition::*;
 /// The conversion has no effect. An error of the keyspace or the disk also needs a log line, so a server passes those to
 /// `RequestErrors::report`, which calls this.
 pub fn of(error: &Error) -> Status {
-    if let Some(keys) = error.deletable_keys() {
-        return deletion_too_large(keys);
-    }
-
     let (code, text) = parts(error);
     match error {
+        Error::DeletionTooLarge { fitting_keys } => deletion_too_large(*fitting_keys),
         // etcd has no such errors, and only an operator gets them.
         Error::ShrinkFailed { reason } => Status::new(code, format!("{text}: {reason}")),
         Error::NoRoomToShrink { needed, free } => {
@@ -51,7 +48,7 @@ fn parts(error: &Error) -> (Code, &'static str) {
         Error::TooManyOps { .. } => (Code::InvalidArgument, TOO_MANY_OPS),
         Error::DuplicateKey => (Code::InvalidArgument, "etcdserver: duplicate key given in txn request"),
         Error::InvalidSortOption => (Code::InvalidArgument, "etcdserver: invalid sort option"),
-        Error::RequestTooLarge { .. } => (Code::InvalidArgument, REQUEST_TOO_LARGE),
+        Error::RequestTooLarge { .. } | Error::ReadRefused { .. } => (Code::InvalidArgument, REQUEST_TOO_LARGE),
         Error::Compacted { .. } => (Code::OutOfRange, COMPACTED),
         Error::Future { .. } => (Code::OutOfRange, "etcdserver: mvcc: required revision is a future revision"),
         Error::LeaseNotFound(_) => (Code::NotFound, "etcdserver: requested lease not found"),
@@ -69,9 +66,9 @@ fn parts(error: &Error) -> (Code, &'static str) {
         Error::Stopped => (Code::Unavailable, STOPPED),
         // The text that means "it may have happened" to every client: none retries a write after it.
         Error::OutcomeUnknown => (Code::Unavailable, "etcdserver: request timed out"),
-        // The process ends within a second; another try, elsewhere or later, is right.
-        Error::Io { .. } => (Code::Unavailable, STOPPED),
-        Error::Corrupt { .. } | Error::LogMismatch { .. } => (Code::DataLoss, CORRUPT),
+        Error::Corrupt { .. } | Error::WalMismatch { .. } => (Code::DataLoss, CORRUPT),
+        // The others end the keyspace, and the process within a second. Another try, elsewhere or later, is right.
+        _ => (Code::Unavailable, STOPPED),
     }
 }
 
@@ -158,22 +155,12 @@ pub fn oldest_retained_in(status: &Status) -> Option<Moment> {
     Moment::decode(status.metadata().get_bin(OLDEST_RETAINED)?.to_bytes().ok()?).ok()
 }
 
-/// The lowest revision that an undated time may mean.
-const UNDATED: &str = "sternpost-undated";
-
 /// A time at which the store had one of these revisions, and its clock was wrong.
 pub fn undated(first: i64, last: i64) -> Status {
-    let mut status = Status::failed_precondition(format!(
+    Status::failed_precondition(format!(
         "the server's clock was wrong around that time, which lies between the revisions {first} and {last}; \
          give a revision in place of the time"
-    ));
-    status.metadata_mut().insert(UNDATED, first.into());
-    status
-}
-
-/// The first revision that such a status names.
-pub fn undated_in(status: &Status) -> Option<i64> {
-    status.metadata().get(UNDATED)?.to_str().ok()?.parse().ok()
+    ))
 }
 
 /// Why a write was refused, and the next step. It is no part of the message, which clients compare with etcd's.
@@ -189,7 +176,7 @@ pub fn with_cause(mut status: Status, cause: &str) -> Status {
     status
 }
 
-/// The cause that a refusal names. etcd, and Sternpost up to 0.5.0, name none.
+/// The cause that a refusal names. etcd names none.
 pub fn cause_in(status: &Status) -> Option<String> {
     String::from_utf8(status.metadata().get_bin(CAUSE)?.to_bytes().ok()?.into()).ok()
 }
@@ -557,7 +544,7 @@ mod tests {
         check(Error::InvalidSortOption, invalid, "etcdserver: invalid sort option");
         check(Error::RequestTooLarge { size: 2, limit: 1 }, invalid, "etcdserver: request is too large");
         let compacted = "etcdserver: mvcc: required revision has been compacted";
-        check(Error::Compacted { asked: 1, floor: 2 }, Code::OutOfRange, compacted);
+        check(Error::Compacted { asked: 1, compacted: 2 }, Code::OutOfRange, compacted);
         let future = "etcdserver: mvcc: required revision is a future revision";
         check(Error::Future { asked: 3, current: 2 }, Code::OutOfRange, future);
         check(Error::LeaseNotFound(LeaseId(1)), Code::NotFound, "etcdserver: requested lease not found");
@@ -585,7 +572,7 @@ mod tests {
         check(Error::io("reading", &io), Code::Unavailable, "etcdserver: server stopped");
         check(Error::CorruptAlarm, Code::DataLoss, "etcdserver: corrupt cluster");
         check(Error::corrupt("a", "b"), Code::DataLoss, "etcdserver: corrupt cluster");
-        let mismatch = Error::LogMismatch { position: Position(1), reason: String::new() };
+        let mismatch = Error::WalMismatch { position: Position(1), reason: String::new() };
         check(mismatch, Code::DataLoss, "etcdserver: corrupt cluster");
     }
 

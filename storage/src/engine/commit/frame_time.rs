@@ -1,15 +1,16 @@
 //! Gives each frame its time, and keeps jumps of the clock and pauses of the process from ageing a lease.
 //!
-//! A single node's start ages a lease by the time between the frames of one generation. So a generation lasts only while
-//! the wall clock keeps pace with the running time. Members need none of this: a new leader restarts all leases.
+//! A single node's start ages a lease by the time between the frames of one generation. So a generation lasts only
+//! while the wall clock keeps pace with the running time. Members need none of this: a new leader restarts all leases.
 
 use std::time::Duration;
 
-use crate::api::error::Error;
-use crate::apply::time::TimeCorrection;
 use crate::engine::commit::Committer;
-use crate::engine::commit::planner::OwnFrame;
+use crate::engine::commit::own_frame::OwnFrame;
 use crate::engine::queue::Queued;
+use crate::model::error::Error;
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::time::TimeCorrection;
 
 /// Shorter pauses of the process are not worth a new row for each lease.
 const LOGGED_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -39,7 +40,7 @@ impl Committer {
         };
 
         if let Some(correction) = correction {
-            frame.commands.insert(0, Queued::unanswered(correction.command())?);
+            frame.commands.insert(0, Queued::unanswered(Command::CorrectTime(correction))?);
         }
         Ok(wall_ms)
     }
@@ -62,7 +63,7 @@ impl Committer {
 
         self.generation_begun = Some(now);
         self.shared.lease_clock.forget_logged_renewals();
-        self.planner.window.begin_generation(0);
+        self.planner.in_flight.begin_generation(0);
         Ok(())
     }
 }

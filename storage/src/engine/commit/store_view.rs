@@ -5,15 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::permit::ToTheEnd;
-use crate::api::request::Txn;
-use crate::api::types::{LeaseId, RevisionPair};
-use crate::apply::State;
-use crate::apply::branches::Branches;
-use crate::apply::command::Command;
-use crate::apply::deletion_cost::{DeletionCost, DeletionCounter};
-use crate::apply::txn::{Effort, choose};
 use crate::engine::commit::kept_values::kept_bytes;
 use crate::engine::commit::planner::{
     DeletionBudget, FrameOrigin, PeerState, SpaceRequest, Stage, Store, StoreState, WayToLeader,
@@ -23,10 +14,19 @@ use crate::engine::lease_clock::LeaseClock;
 use crate::engine::queue::Queued;
 use crate::engine::shared::Shared;
 use crate::engine::space::{self, Admission, DiskCondition, Shortage};
-use crate::log::StoredFrame;
-use crate::read::Sources;
-use crate::read::range::RangeReader;
-use crate::recent::Bounds;
+use crate::memtable::Bounds;
+use crate::model::error::Error;
+use crate::model::permit::ToTheEnd;
+use crate::model::request::Txn;
+use crate::model::types::{LeaseId, RevisionPair};
+use crate::mvcc::apply::State;
+use crate::mvcc::apply::branches::Branches;
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::deletion_cost::{DeletionCost, DeletionCounter};
+use crate::mvcc::apply::txn::{Effort, choose};
+use crate::mvcc::read::Sources;
+use crate::mvcc::read::range::RangeReader;
+use crate::wal::StoredFrame;
 
 /// The store during one decision of the planner.
 pub(super) struct StoreView<'a> {
@@ -61,11 +61,10 @@ impl Store for StoreView<'_> {
                 standing: agreement.colleagues.standing(),
                 broken_links: agreement.colleagues.broken_links(),
             },
-            takes_several_frames: agreement.colleagues.takes_several_frames(),
             has_committed_frame: self.committed.is_some(),
         });
         let next_expiry = if shared.keeps_time() { shared.lease_clock.next_deadline() } else { None };
-        let is_log_suspect = peers.is_none() && shared.base().value_files().open_files().is_suspect();
+        let is_wal_suspect = peers.is_none() && shared.db().value_files().open_files().is_suspect();
         let (end, has_queued) = shared.queue.end_and_backlog();
         let now = shared.clock.monotonic();
 
@@ -77,13 +76,14 @@ impl Store for StoreView<'_> {
             has_queued,
             peers,
             next_expiry,
-            is_log_suspect,
-            flushed: head.sources.base.applied().position,
+            is_wal_suspect,
+            flushed: head.sources.db.applied().position,
             frozen: head.sources.frozen.as_ref().map(Arc::downgrade),
             memory: backpressure::memory(shared, &head, self.bounds),
             is_disk_full: disk.is_commit_blocked(),
             measurements_asked: disk.waits().measurements_asked,
-            // A stuck maintenance thread has just measured, and a member measures every 50 ms while its volume is short.
+            // A stuck maintenance thread has just measured, and a member measures every 50 ms while its volume is
+            // short.
             measurements_done: if disk.is_commit_blocked() || disk.has(DiskCondition::VolumeShort) {
                 u64::MAX
             } else {
@@ -148,7 +148,7 @@ impl Store for StoreView<'_> {
         space::measure_before_deleting(self.shared);
         let bytes_max = self.deletion_bytes_max();
 
-        let free = bytes_max.saturating_sub(self.bounds.excess(self.sources().recent_weight()));
+        let free = bytes_max.saturating_sub(self.bounds.excess(self.sources().memtable_weight()));
         if self.counter().bound(commands) <= free { DeletionBudget::Ample } else { DeletionBudget::Bytes(bytes_max) }
     }
 
@@ -161,7 +161,7 @@ impl Store for StoreView<'_> {
     }
 
     fn committed_frame_fits(&self) -> Result<bool, Error> {
-        let excess = self.bounds.excess(self.shared.published().sources.recent_weight());
+        let excess = self.bounds.excess(self.shared.published().sources.memtable_weight());
         match self.committed {
             Some(stored) if excess > 0 => {
                 self.counter().frame_fits(&decode(stored)?.1, self.deletion_bytes.saturating_sub(excess))

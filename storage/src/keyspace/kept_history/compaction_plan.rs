@@ -1,8 +1,8 @@
 //! Decides how much kept history outlives a compaction of a server.
 //!
 //! A compaction keeps history only if it is routine, or if the operator has asked for that. Routine are the compactions
-//! of a Kubernetes store that nobody means as an erasure: the apiserver's own, and the server's automatic ones. Even those
-//! keep no plaintext that `plaintext.rs` finds.
+//! of a Kubernetes store that nobody means as an erasure: the apiserver's own, and the server's automatic ones. Even
+//! those keep no plaintext that `plaintext.rs` finds.
 //!
 //! The member that gets the request decides, and logs the outcome as `Forget` commands. So all members and every replay
 //! drop the same, and `apply` needs no settings. Those commands precede or replace the `Compact`, so a crash never
@@ -10,20 +10,20 @@
 
 use bytes::Bytes;
 
-use crate::access::{Caller, Judged};
-use crate::api::clusters::SYSTEM_NAMESPACE;
-use crate::api::error::Error;
-use crate::api::history::{HistoryLoss, LossCause};
-use crate::api::permit::ReadPermit;
-use crate::api::request::{Key, KeyRange, RangeEnd};
-use crate::api::types::{Revision, RevisionPair};
-use crate::apply::command::Command;
 use crate::engine::space::COMPACTOR_KEY;
 use crate::keyspace::Keyspace;
 use crate::keyspace::kept_history::history_view::HistoryView;
 use crate::keyspace::leases::done;
 use crate::keyspace::pending::Pending;
 use crate::locks::lock;
+use crate::model::access::{Caller, Judged};
+use crate::model::clusters::SYSTEM_NAMESPACE;
+use crate::model::error::Error;
+use crate::model::history::{HistoryLoss, LossCause};
+use crate::model::permit::ReadPermit;
+use crate::model::request::{Key, KeyRange, RangeEnd};
+use crate::model::types::{Revision, RevisionPair};
+use crate::mvcc::apply::command::Command;
 
 /// Other apiservers may announce this many compactions before the request of the first one arrives.
 const ANNOUNCEMENTS_MAX: usize = 16;
@@ -57,7 +57,7 @@ pub struct CompactionPlan {
     /// The folders with plaintext, each with the revision at which its kept history will begin, in ascending order.
     plaintext: Vec<(KeyRange, Revision)>,
     last_step: LastStep,
-    /// What the log should tell once it is done.
+    /// What the WAL should tell once it is done.
     losses: Vec<HistoryLoss>,
 }
 
@@ -97,12 +97,12 @@ impl Keyspace {
             return Ok(plan);
         }
 
-        let view = self.uneven_history();
-        let has_kept_history = view.floor() < compacted;
+        let view = self.server().uneven_history();
+        let has_kept_history = view.oldest_retained() < compacted;
         let keeps_history = rule.always_keeps_history
             || match cause {
                 CompactionCause::Client => is_announced(&view, revision)?,
-                CompactionCause::Automatic => self.has_apiserver_compactor()? || has_cluster(&view)?,
+                CompactionCause::Automatic => self.maintenance().has_apiserver_compactor()? || has_cluster(&view)?,
                 CompactionCause::Forget(_) => true,
             };
 
@@ -119,7 +119,7 @@ impl Keyspace {
             // The search may take long, and a view keeps pages of the database file in use.
             drop(view);
             let folders = lock(&self.inner.plaintext).folders(self, revision, rule.keeps_plaintext_secrets, permit)?;
-            plan.add_plaintext(&self.uneven_history(), folders, compacted)?;
+            plan.add_plaintext(&self.server().uneven_history(), folders, compacted)?;
         }
         Ok(plan)
     }
@@ -134,7 +134,7 @@ impl CompactionPlan {
     ) -> Result<(), Error> {
         for (last, folder) in folders {
             // In a cluster without encryption, most compactions move the same gap. Only the first is news.
-            let is_news = last <= compacted || view.floor_of(&folder) == view.floor();
+            let is_news = last <= compacted || view.oldest_retained_of(&folder) == view.oldest_retained();
             let range = KeyRange::prefix(Key::new(folder)?);
             if is_news {
                 self.losses.push(loss(range.clone(), last.max(compacted), LossCause::Plaintext));
@@ -149,7 +149,7 @@ impl CompactionPlan {
         let CompactionPlan { revision, plaintext, last_step, losses } = self;
         keyspace.inner.hub.wait_for(revision.min(keyspace.revision())).await;
         let send = |command| match &caller {
-            Some(caller) => keyspace.on_behalf_of(caller.clone()).send(command, done),
+            Some(caller) => keyspace.server().on_behalf_of(caller.clone()).send(command, done),
             None => {
                 let sent = keyspace.send(command, done);
                 Pending::new(async move { sent.await.map(Ok) })
@@ -172,8 +172,8 @@ impl CompactionPlan {
             LastStep::Forget(range) => send(Command::Forget(range, revision.0)).await?.map(|(begins, _)| begins),
             LastStep::Erase | LastStep::EraseAgain => match send(Command::Forget(KeyRange::all(), revision.0)).await? {
                 // Another compaction has come first.
-                Ok((floor, false)) if matches!(last_step, LastStep::Erase) => {
-                    return Err(Error::Compacted { asked: revision.0, floor: floor.0 });
+                Ok((compacted, false)) if matches!(last_step, LastStep::Erase) => {
+                    return Err(Error::Compacted { asked: revision.0, compacted: compacted.0 });
                 }
                 erased => erased.map(|_| keyspace.revision()),
             },

@@ -6,17 +6,18 @@ use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::history::{HistoryGap, OldestRetained};
-use crate::api::permit::ReadPermit;
-use crate::api::reply::KeyValue;
-use crate::api::request::{At, Key, KeyRange, RangeEnd};
-use crate::api::types::{Revision, RevisionPair};
-use crate::apply::time::StoreTime;
-use crate::apply::txn::check_at;
-use crate::base::Tombstones;
+use crate::db::Tombstones;
 use crate::keyspace::Keyspace;
-use crate::read::{FoundVersion, Sources};
+use crate::keyspace::handles::ServerHandle;
+use crate::model::error::Error;
+use crate::model::history::{HistoryGap, OldestRetained};
+use crate::model::permit::ReadPermit;
+use crate::model::reply::KeyValue;
+use crate::model::request::{At, Key, KeyRange, RangeEnd};
+use crate::model::types::{Revision, RevisionPair};
+use crate::mvcc::apply::time::StoreTime;
+use crate::mvcc::apply::txn::check_at;
+use crate::mvcc::read::{FoundVersion, Sources};
 
 /// The keys that are read under one lock of a part.
 const STEP_KEYS: usize = 1024;
@@ -30,7 +31,7 @@ pub struct HistoryView {
     keyspace: Keyspace,
     sources: Sources,
     retained: OldestRetained,
-    quiet_floor: Revision,
+    oldest_retained_if_quiet: Revision,
     current: Revision,
     bytes_max: u64,
     time: StoreTime,
@@ -71,32 +72,33 @@ impl Keyspace {
     /// A view of the kept history. Without `keep_history` its oldest retained revision is the compacted revision. Only
     /// skipped and forgotten keys lack versions above that revision.
     pub fn history(&self) -> HistoryView {
-        let mut view = self.uneven_history();
-        view.retained.of_all_keys = view.even_floor();
+        let mut view = self.server().uneven_history();
+        view.retained.of_all_keys = view.oldest_retained_of_all();
         view.retained.gaps.retain(|gap| gap.begins > view.retained.of_all_keys);
         view
     }
+}
 
+impl ServerHandle<'_> {
     /// The same, as far back as any key has kept history. When space is short, the keys that change most lose their
-    /// kept history first. Reads below [`HistoryView::even_floor`] leave those keys out, so ask [`HistoryView::gaps`]
-    /// for them. A gap that [keeps its deletions](HistoryGap::keeps_deletions) still shows those, and the version
-    /// before each.
-    #[doc(hidden)]
-    pub fn uneven_history(&self) -> HistoryView {
-        let head = self.inner.shared.published();
+    /// kept history first. Reads below [`HistoryView::oldest_retained_of_all`] leave those keys out, so ask
+    /// [`HistoryView::gaps`] for them. A gap that [keeps its deletions](HistoryGap::keeps_deletions) still shows those,
+    /// and the version before each.
+    pub fn uneven_history(self) -> HistoryView {
+        let head = self.0.inner.shared.published();
         let mut retained = head
             .retention
             .kept()
             .map_or(OldestRetained::even(head.compacted), |kept| kept.oldest_retained_by_key(head.compacted));
-        retained.gaps.extend(head.sources.parts().flat_map(|part| part.read().forgotten.clone()));
-        let of_all_keys = retained.gaps.iter().filter(|gap| !gap.is_busy && gap.range == KeyRange::all());
+        retained.gaps.extend(head.sources.memtables().flat_map(|memtable| memtable.read().forgotten.clone()));
+        let of_all_keys = retained.gaps.iter().filter(|gap| !gap.is_evicted() && gap.range == KeyRange::all());
         retained.of_all_keys =
             of_all_keys.map(|gap| gap.begins).fold(retained.of_all_keys.max(Revision::FIRST), Revision::max);
         retained.gaps.retain(|gap| gap.begins > retained.of_all_keys);
         HistoryView {
-            keyspace: self.unowned(),
+            keyspace: self.0.unowned(),
             sources: head.sources.clone(),
-            quiet_floor: retained.of_all_keys,
+            oldest_retained_if_quiet: retained.of_all_keys,
             retained,
             current: head.revision,
             time: head.time,
@@ -107,18 +109,23 @@ impl Keyspace {
 
 impl HistoryView {
     /// The oldest retained revision: the lowest that this view can read.
-    pub fn floor(&self) -> Revision {
+    pub fn oldest_retained(&self) -> Revision {
         self.retained.of_all_keys
     }
 
-    /// The lowest revision at which no key has lost its kept history for being busy.
-    pub fn even_floor(&self) -> Revision {
-        self.retained.gaps.iter().filter(|gap| gap.is_busy).map(|gap| gap.begins).fold(self.floor(), Revision::max)
+    /// The lowest revision at which no key has lost its kept history to an eviction.
+    pub fn oldest_retained_of_all(&self) -> Revision {
+        self.retained
+            .gaps
+            .iter()
+            .filter(|gap| gap.is_evicted())
+            .map(|gap| gap.begins)
+            .fold(self.oldest_retained(), Revision::max)
     }
 
-    /// The oldest retained revision of `Keyspace::uneven_history`.
-    pub fn quiet_floor(&self) -> Revision {
-        self.quiet_floor
+    /// The oldest retained revision of `uneven_history`.
+    pub fn oldest_retained_if_quiet(&self) -> Revision {
+        self.oldest_retained_if_quiet
     }
 
     /// The time from which on the kept history is there if it begins at this revision, in milliseconds since 1970. For
@@ -128,7 +135,7 @@ impl HistoryView {
     }
 
     /// The lowest revision at which this key can be read.
-    pub fn floor_of(&self, key: &[u8]) -> Revision {
+    pub fn oldest_retained_of(&self, key: &[u8]) -> Revision {
         self.retained.complete_from(key)
     }
 
@@ -139,15 +146,14 @@ impl HistoryView {
 
     /// The bytes of old versions in the database file, and the limit for the compacted ones among them.
     pub fn bytes(&self) -> (u64, u64) {
-        (self.sources.base.old_bytes(), self.bytes_max)
+        (self.sources.db.old_bytes(), self.bytes_max)
     }
 
     /// The gap of a key among the leases or events of a cluster beside `/registry/`. `gaps` lacks these routine ones.
-    #[doc(hidden)]
     pub fn cluster_gap(&self, key: &[u8]) -> Option<HistoryGap> {
         let skips = &self.retained.clusters;
         let folder = KeyRange::prefix(Key::copy_of(skips.folder_of(key)?).ok()?);
-        (skips.begins > self.floor()).then(|| HistoryGap::new(folder, skips.begins))
+        (skips.begins > self.oldest_retained()).then(|| HistoryGap::excluded(folder, skips.begins))
     }
 
     /// The gaps that meet a range.
@@ -159,7 +165,7 @@ impl HistoryView {
     /// Checks that a revision can be read. Errors: `Compacted`, with the oldest retained revision; `Future`; `Stopped`.
     pub fn check(&self, revision: Revision) -> Result<(), Error> {
         self.keyspace.check_open()?;
-        check_at(At::Revision(revision.0), self.floor(), self.current)
+        check_at(At::Revision(revision.0), self.oldest_retained(), self.current)
     }
 
     /// The revision at a time, in milliseconds since 1970. It has no change after that time, and may lack those of the
@@ -175,7 +181,7 @@ impl HistoryView {
     /// any other time. For a few seconds after the clock is set back, that concerns all times.
     pub fn undated_at(&self, time_ms: u64) -> Result<Option<RangeInclusive<Revision>>, Error> {
         if self.awaits_correction() {
-            return self.keyspace.check_open().map(|()| Some(self.floor()..=self.current));
+            return self.keyspace.check_open().map(|()| Some(self.oldest_retained()..=self.current));
         }
         self.keyspace.while_open(|| self.sources.undated_at(time_ms, self.current))
     }
@@ -222,7 +228,7 @@ impl HistoryView {
     fn readable(&self, found: FoundVersion, at: Revision) -> Result<Option<PastVersion>, Error> {
         // In a gap, the key may have lived again after a deletion that is still stored.
         let may_be_outdated =
-            found.is_tombstone() && found.revision_pair().main < at && at < self.floor_of(found.key());
+            found.is_tombstone() && found.revision_pair().main < at && at < self.oldest_retained_of(found.key());
         if may_be_outdated { Ok(None) } else { self.retained(found, at) }
     }
 
@@ -272,13 +278,13 @@ impl HistoryView {
             };
             let start = range.start.bytes();
             let end = end_of(range);
-            self.sources.base.each_version(start, end.as_deref(), &mut |key, version| meet(key, version.at))?;
-            for part in self.sources.parts() {
+            self.sources.db.each_version(start, end.as_deref(), &mut |key, version| meet(key, version.at))?;
+            for memtable in self.sources.memtables() {
                 let mut next = Some(start.clone());
                 while let Some(start) = next {
-                    let scanned = part.scan(&start, end.as_deref(), RevisionPair::MAX, STEP_KEYS);
+                    let scanned = memtable.scan(&start, end.as_deref(), RevisionPair::MAX, STEP_KEYS);
                     for newest in &scanned.found {
-                        part.revision_pairs_of(&newest.key).into_iter().try_for_each(|at| meet(&newest.key, at))?;
+                        memtable.revision_pairs_of(&newest.key).into_iter().try_for_each(|at| meet(&newest.key, at))?;
                     }
                     next = scanned.horizon;
                 }
@@ -307,14 +313,14 @@ impl HistoryView {
                 }
                 left > 0
             };
-            // `None` stands for base, which has the oldest changes.
-            let mut sources: Vec<_> = self.sources.parts().map(Some).chain([None]).collect();
+            // `None` stands for the database file, which has the oldest changes.
+            let mut sources: Vec<_> = self.sources.memtables().map(Some).chain([None]).collect();
             if !newest_first {
                 sources.reverse();
             }
             for source in sources {
                 let goes_on = match source {
-                    None => self.sources.base.each_in_order(window, newest_first, &mut meet)?,
+                    None => self.sources.db.each_in_order(window, newest_first, &mut meet)?,
                     Some(part) => {
                         let changes = &part.read().changes;
                         let begin =

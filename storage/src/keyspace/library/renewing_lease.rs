@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
 
-use crate::api::error::Error;
-use crate::api::reply::LeaseGrantReply;
-use crate::api::types::{LeaseId, Revision};
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
+use crate::model::error::Error;
+use crate::model::reply::LeaseGrantReply;
+use crate::model::types::{LeaseId, Revision};
 
 const RENEWALS_PER_TTL: u32 = 3;
 /// The pause after a renewal that a full queue or disk has refused. The retries end with the lease.
@@ -82,7 +82,7 @@ impl RenewingLease {
     }
 }
 
-/// Begins with a renewal at once: the first one needs the queue and the log, and so gets the most time.
+/// Begins with a renewal at once: the first one needs the queue and the WAL, and so gets the most time.
 async fn renew(keyspace: Keyspace, lease: LeaseGrantReply, mut stopped: oneshot::Receiver<()>) -> Result<(), Error> {
     let shared = &keyspace.inner.shared;
     let timers = &keyspace.inner.timers;

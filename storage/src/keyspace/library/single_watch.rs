@@ -10,12 +10,14 @@ use std::time::Duration;
 
 use futures_core::{FusedStream, Stream};
 
-use crate::api::error::Error;
-use crate::api::types::Revision;
+use crate::engine::watch::{
+    Event, LargeRevision, Received, RevisionReader, StartAt, WatchMessage, WatchSpec, WatchStream,
+};
 use crate::keyspace::Keyspace;
 use crate::keyspace::lifecycle::timers::{Sleep, Timers};
 use crate::keyspace::pending::block_on;
-use crate::watch::{Event, LargeRevision, Received, RevisionReader, StartAt, WatchMessage, WatchSpec, WatchStream};
+use crate::model::error::Error;
+use crate::model::types::Revision;
 
 /// The changes of some keys: each once and in order. Dropping the watch cancels it.
 ///
@@ -86,7 +88,7 @@ impl Keyspace {
             StartAt::Now => Revision(0),
             StartAt::Revision(start) => Revision(start),
         };
-        let stream = self.watch_stream();
+        let stream = self.server().watch_stream();
         stream.create(spec);
         let answers = stream.take();
         if let Some(WatchMessage::Refused { error, .. }) = answers.first() {
@@ -126,8 +128,8 @@ impl Watch {
     }
 
     /// Reports progress after each `interval` without a batch. A report is a batch without events: no event up to its
-    /// revision follows. Store that revision as a bookmark, so that a watch of quiet keys can resume after a compaction.
-    /// A watch that starts in the future reports nothing until the store gets there.
+    /// revision follows. Store that revision as a bookmark, so that a watch of quiet keys can resume after a
+    /// compaction. A watch that starts in the future reports nothing until the store gets there.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -251,8 +253,8 @@ impl Watch {
                 let revisions = events.chunk_by(|one, next| one.revision() == next.revision());
                 self.received.extend(revisions.filter_map(WatchBatch::of));
             }
-            WatchMessage::Compacted { floor: compacted, .. } => {
-                self.end = Some(Error::Compacted { asked: self.next_revision.0, floor: compacted.0 });
+            WatchMessage::Compacted { compacted, .. } => {
+                self.end = Some(Error::Compacted { asked: self.next_revision.0, compacted: compacted.0 });
             }
             // After `Ended` the stream itself reports the error. Nobody asks for progress or cancels.
             _ => {}

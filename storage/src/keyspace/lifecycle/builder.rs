@@ -4,15 +4,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::env::{Clock, SystemClock, SystemEntropy};
-use crate::api::error::Error;
-use crate::api::history::HistoryPolicy;
-use crate::api::options::{Environment, Options};
 use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
 use crate::fs::{FileSystem, RealFs, SimFs};
 use crate::keyspace::Keyspace;
 use crate::keyspace::lifecycle::open_error::OpenError;
 use crate::keyspace::lifecycle::{open, simulated};
+use crate::model::env::{Clock, SystemClock, SystemEntropy};
+use crate::model::error::Error;
+use crate::model::history::HistoryPolicy;
+use crate::model::options::{Environment, Options};
 
 /// The settings of a keyspace that is about to be opened; see [`Keyspace::builder`].
 #[derive(Clone, Debug)]
@@ -101,8 +101,9 @@ impl KeyspaceBuilder {
     /// from its seed. That holds until a background flush runs beside the writes, from 256 changes or 256 KiB on, or
     /// until a compaction, whose sweep runs in the background too.
     ///
-    /// No time passes: no lease expires, and no timeout or progress event fires. Add [`clock`](KeyspaceBuilder::clock)
-    /// afterwards for a test that needs them. Only the pauses that a write waits for, as on a full store, take real time.
+    /// No time passes: no lease expires, and no timeout or progress event fires. For a test that needs them, pass a
+    /// [`ManualClock`](crate::ManualClock) to [`clock`](KeyspaceBuilder::clock) afterwards. Only the pauses that a write
+    /// waits for, as on a full store, take real time.
     pub fn simulated_disk(self, disk: &SimFs) -> KeyspaceBuilder {
         let options = Some(self.options.unwrap_or_else(|| Options::for_volume(0)));
         KeyspaceBuilder { environment: simulated::environment(disk, &self.dir), options, ..self }
@@ -126,11 +127,11 @@ impl KeyspaceBuilder {
         KeyspaceBuilder { command_bytes: bytes, ..self }
     }
 
-    /// Limits the memory that deleted keys take until they are flushed, beyond [`Options::recent_bytes`]. A key counts 288
-    /// bytes and its length, and more with a lease or `prev_kv`. The default is 1 GiB.
+    /// Limits the memory that deleted keys take until they are flushed, beyond [`Options::memtable_bytes`]. A key
+    /// counts 288 bytes and its length, and more with a lease or `prev_kv`. The default is 1 GiB.
     ///
-    /// A larger deletion, transaction or revocation is refused with the [number of keys that fit](Error::deletable_keys).
-    /// A larger lease that expires loses its keys over several revisions.
+    /// A larger deletion, transaction or revocation is refused with the [number of keys that
+    /// fit](Error::DeletionTooLarge). A larger lease that expires loses its keys over several revisions.
     pub fn deletion_bytes(self, bytes: usize) -> KeyspaceBuilder {
         KeyspaceBuilder { deletion_bytes: bytes, ..self }
     }
@@ -140,8 +141,8 @@ impl KeyspaceBuilder {
     ///
     /// - Age includes the time for which the directory was closed. A retention of zero keeps only current values.
     /// - The revisions that an open watch has yet to read stay.
-    /// - A full store is compacted early, as far as the waiting puts need. The last second always stays. Puts wait up to
-    ///   3 seconds for a watch or a list that needs the revisions in their way, which then ends with `Compacted`.
+    /// - A full store is compacted early, as far as the waiting puts need. The last second always stays. Puts wait up
+    ///   to 3 seconds for a watch or a list that needs the revisions in their way, which then ends with `Compacted`.
     ///
     /// [`Keyspace::auto_compaction_stats`] reports the work.
     ///
@@ -168,7 +169,7 @@ impl KeyspaceBuilder {
         let options = self.options.unwrap_or_else(|| Options::for_directory(self.environment.fs.as_ref(), &self.dir));
         let opened = open::open(&self.dir, &options, self.deletion_bytes, &self.environment).map_err(OpenError::of)?;
         let keyspace = Keyspace::new(opened, &self.environment);
-        keyspace.allow_commands_up_to(self.command_bytes);
+        keyspace.server().allow_commands_up_to(self.command_bytes);
         if let KeptHistoryChoice::Replace(policy) = self.history {
             match keyspace.keep_history(policy) {
                 // A full disk must not stop the open: the policy follows when there is space.

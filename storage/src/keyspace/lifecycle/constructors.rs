@@ -4,51 +4,42 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use crate::api::env::{Clock, SystemClock};
-use crate::api::error::Error;
-use crate::api::options::{Environment, Options};
-use crate::apply::command::COMMAND_BYTES_MAX;
-use crate::data_dir::Contents;
 use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
 use crate::keyspace::library::key_turns::KeyTurns;
 use crate::keyspace::lifecycle::open::{self, Opened};
 use crate::keyspace::lifecycle::stalls;
 use crate::keyspace::lifecycle::timers::Timers;
 use crate::keyspace::{Keyspace, KeyspaceInner, KeyspaceOwner, Resources};
-use crate::log::Log;
+use crate::model::env::{Clock, SystemClock};
+use crate::model::error::Error;
+use crate::model::options::{Environment, Options};
+use crate::mvcc::apply::command::COMMAND_BYTES_MAX;
+use crate::wal::Wal;
+
+/// Opens the keyspace in `dir` on a WAL that is not in the directory: shared with others, or simulated. Errors: as
+/// [`Keyspace::open`].
+pub fn open_with_wal(
+    dir: &Path,
+    options: Options,
+    environment: Environment,
+    wal: Box<dyn Wal>,
+) -> Result<Keyspace, Error> {
+    let opened = open::open_with_wal(dir, &options, &environment, wal)?;
+    Ok(Keyspace::new(opened, &environment))
+}
 
 impl Keyspace {
     /// Opens the keyspace in `dir`. Creates it if `dir` is missing, or contains no store's data. [`Keyspace::builder`]
     /// does the same with defaults, and has an error type that tells the causes apart. No kept history is dropped
     /// before the first write or [`Keyspace::keep_history`].
     ///
-    /// Errors, with nothing changed: `Io` if the directory is open already, foreign, unreadable or of a newer format;
-    /// `Corrupt` or `LogMismatch` if its data is corrupt.
+    /// Errors, with nothing changed: `Locked`, `ForeignDirectory`, `NewerFormat`; `Io` if it is unreadable;
+    /// `Corrupt` or `WalMismatch` if its data is corrupt.
     pub fn open(dir: &Path, options: Options, environment: Environment) -> Result<Keyspace, Error> {
         let opened = open::open(dir, &options, DELETION_BYTES_DEFAULT, &environment)?;
         let keyspace = Keyspace::new(opened, &environment);
         keyspace.server().finish_recovery()?;
         Ok(keyspace)
-    }
-
-    /// True if `open` would create a keyspace in `dir`: the directory is missing, contains no store's data, or has an
-    /// unfinished creation. Changes nothing. Errors: `Io`, `Corrupt`.
-    #[doc(hidden)]
-    pub fn is_new(dir: &Path, environment: &Environment) -> Result<bool, Error> {
-        Ok(Contents::read(environment.fs.as_ref(), dir)?.is_new())
-    }
-
-    /// Opens the keyspace in `dir` on a log that is not in the directory: shared with others, or simulated. Errors: as
-    /// `open`.
-    #[doc(hidden)]
-    pub fn open_with_log(
-        dir: &Path,
-        options: Options,
-        environment: Environment,
-        log: Box<dyn Log>,
-    ) -> Result<Keyspace, Error> {
-        let opened = open::open_with_log(dir, &options, &environment, log)?;
-        Ok(Keyspace::new(opened, &environment))
     }
 
     pub(in crate::keyspace) fn new(opened: Opened, environment: &Environment) -> Keyspace {
@@ -79,6 +70,14 @@ impl Keyspace {
             compaction_rule: Mutex::default(),
             plaintext: Mutex::default(),
         });
+
+        // The clock may outlive the keyspace, and must not keep its files open.
+        let woken = Arc::downgrade(&inner);
+        environment.clock.on_advance(Box::new(move || {
+            if let Some(inner) = woken.upgrade() {
+                Keyspace { inner, _owner: None }.hooks().poke();
+            }
+        }));
         Keyspace { _owner: Some(Arc::new(KeyspaceOwner(inner.clone()))), inner }
     }
 }

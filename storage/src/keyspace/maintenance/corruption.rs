@@ -1,9 +1,9 @@
 //! Tells what is known about corruption of the database file.
 
-use crate::api::error::Error;
-use crate::api::reply::Alarm;
-use crate::api::request::AlarmKind;
 use crate::keyspace::Keyspace;
+use crate::model::error::Error;
+use crate::model::reply::Alarm;
+use crate::model::request::AlarmKind;
 
 impl Keyspace {
     /// The worst corruption that a read or a scrub has found in the database file. Meanwhile [`Keyspace::status`] lists
@@ -15,7 +15,7 @@ impl Keyspace {
     /// The directory stores the verdict, and the next open then scrubs the whole file. The verdict ends when such a
     /// scrub finds nothing, or a defragmentation succeeds.
     pub fn corruption(&self) -> Option<Error> {
-        self.inner.shared.base().verdict().worst().map(|(_, error)| error)
+        self.inner.shared.db().verdict().worst().map(|(_, error)| error)
     }
 
     /// Adds this member's own alarm. It is in no log, so the other members go on.

@@ -2,19 +2,20 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::api::error::Error;
-use crate::api::reply::Shrunk;
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::MaintenanceHandle;
 use crate::keyspace::pending::Pending;
+use crate::model::error::Error;
+use crate::model::reply::Shrunk;
 
 impl Keyspace {
-    /// Writes all changes in memory to the database file, and returns when that is done. If there were none, the log
+    /// Writes all changes in memory to the database file, and returns when that is done. If there were none, the WAL
     /// frees the disk space that it keeps for later. Errors: `NoSpace`; the error that ended the keyspace.
     pub fn flush(&self) -> Result<(), Error> {
         let shared = &self.inner.shared;
         let target = shared.request_flush();
-        shared.wait_for_base(|head| {
-            if head.sources.base.applied().position >= target {
+        shared.wait_for_db(|head| {
+            if head.sources.db.applied().position >= target {
                 return Some(Ok(()));
             }
             shared.over().or_else(|| head.disk.is_commit_blocked().then_some(Error::NoSpace)).map(Err)
@@ -28,23 +29,23 @@ impl Keyspace {
     /// Errors, with the file unchanged: `NoRoomToShrink`, `ShrinkFailed`, `Stopped`; the error that ended the keyspace.
     pub fn defragment(&self) -> Pending<Shrunk> {
         let shared = &self.inner.shared;
-        let asked = shared.defragmentations.add(shared.published().position);
+        let asked = shared.requests.defragmentations.add(shared.published().position);
         shared.request_flush();
         shared.nudge();
         shared.refuse_maintenance_if_over();
         Pending::new(async move { asked.await.unwrap_or(Err(Error::Stopped)) })
     }
+}
 
+impl MaintenanceHandle<'_> {
     /// The free bytes of the volume, including the ballast. Errors: `Io`.
-    #[doc(hidden)]
-    pub fn free_bytes(&self) -> Result<u64, Error> {
-        self.inner.shared.base().free_bytes()
+    pub fn free_bytes(self) -> Result<u64, Error> {
+        self.0.inner.shared.db().free_bytes()
     }
 
-    /// Makes [`Options::recent_bytes`](crate::Options::recent_bytes) an upper limit. Below it, the changes in memory
-    /// take 25 % of the live data, and at least the standard size. The setting is not stored.
-    #[doc(hidden)]
-    pub fn size_recent_by_data(&self) {
-        self.inner.shared.recent_follows_data.store(true, Ordering::Relaxed);
+    /// Makes [`Options::memtable_bytes`](crate::Options::memtable_bytes) an upper limit. Below it, the changes in
+    /// memory take 25 % of the live data, and at least the standard size. The setting is not stored.
+    pub fn size_memtable_by_data(self) {
+        self.0.inner.shared.memtable_follows_data.store(true, Ordering::Relaxed);
     }
 }

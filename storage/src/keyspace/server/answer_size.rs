@@ -1,21 +1,20 @@
 //! Estimates the size of a transaction's reply in advance, because an executed transaction cannot be refused.
 
-use crate::api::error::Error;
-use crate::api::permit::ReadPermit;
-use crate::api::request::{At, Content, KeyRange, Op, RangeRequest, Txn};
-use crate::api::types::RevisionPair;
-use crate::apply::txn::resolve_at;
 use crate::engine::shared::View;
-use crate::keyspace::Keyspace;
-use crate::read::KEY_VALUE_BYTES;
-use crate::read::range::{RangeReader, limit_comes_first};
+use crate::keyspace::handles::ServerHandle;
+use crate::model::error::Error;
+use crate::model::permit::ReadPermit;
+use crate::model::request::{At, Content, KeyRange, Op, RangeRequest, Txn};
+use crate::model::types::RevisionPair;
+use crate::mvcc::apply::txn::resolve_at;
+use crate::mvcc::read::KEY_VALUE_BYTES;
+use crate::mvcc::read::range::{RangeReader, limit_comes_first};
 
-impl Keyspace {
+impl ServerHandle<'_> {
     /// Estimates an upper bound for the bytes of a transaction's reply, over all branches, at the current revision.
     /// Stops soon after passing `limit`. Blocks on the disk. Errors: the permit's, `Io`, `Corrupt`.
-    #[doc(hidden)]
-    pub fn answer_bytes(&self, txn: &Txn, limit: usize, permit: &dyn ReadPermit) -> Result<usize, Error> {
-        let mut size = AnswerSize { view: self.inner.shared.view(), permit, limit, bytes: 0 };
+    pub fn answer_bytes(self, txn: &Txn, limit: usize, permit: &dyn ReadPermit) -> Result<usize, Error> {
+        let mut size = AnswerSize { view: self.0.inner.shared.view(), permit, limit, bytes: 0 };
         let mut open = vec![txn];
         while let Some(txn) = open.pop() {
             for op in txn.success.iter().chain(&txn.failure) {

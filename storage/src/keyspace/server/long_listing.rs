@@ -6,14 +6,15 @@
 
 use std::fmt;
 
-use crate::api::error::Error;
-use crate::api::permit::{ReadPermit, ToTheEnd};
-use crate::api::request::{At, Content, KeyRange, RangeRequest};
-use crate::api::types::{Revision, RevisionPair};
 use crate::keyspace::Keyspace;
+use crate::keyspace::handles::ServerHandle;
 use crate::keyspace::server::listing::{Entry, Listing};
-use crate::read::range::{RangeReader, Selected, lists_whole_range};
-use crate::read::{FoundVersion, Sources};
+use crate::model::error::Error;
+use crate::model::permit::{ReadPermit, ToTheEnd};
+use crate::model::request::{At, Content, KeyRange, RangeRequest};
+use crate::model::types::{Revision, RevisionPair};
+use crate::mvcc::read::range::{RangeReader, Selected, lists_whole_range};
+use crate::mvcc::read::{FoundVersion, Sources};
 
 /// The most memory for the keys of each window after the first, in bytes. Only a larger first window saves work.
 const LATER_BYTES_MAX: usize = 4 << 20;
@@ -42,16 +43,15 @@ struct WholeList {
     values: bool,
 }
 
-impl Keyspace {
+impl ServerHandle<'_> {
     /// Reads a range like `list_with`, with about `window_bytes` of memory for its keys. The returned listing has the
     /// first keys. If more follow, `announce` is called with each of them in order, and the [`ListingRest`] reads them
     /// again.
     ///
     /// A request with a limit, a filter, or an order other than ascending keys gets all its keys in the listing.
     /// Errors: `Compacted`, `Future`, those of `permit`.
-    #[doc(hidden)]
     pub fn list_long(
-        &self,
+        self,
         request: &RangeRequest,
         window_bytes: usize,
         permit: &dyn ReadPermit,
@@ -61,12 +61,12 @@ impl Keyspace {
             return Ok((self.list_with(request, permit)?, None));
         }
 
-        self.check_open()?;
+        self.0.check_open()?;
         failpoint!(Read, Err);
-        self.inner.shared.meters.ranges.add(1);
+        self.0.inner.shared.meters.ranges.add(1);
 
-        let view = self.inner.shared.view_at(request.at)?;
-        let reader = self.reader(&view, request.at, permit);
+        let view = self.0.inner.shared.view_at(request.at)?;
+        let reader = self.0.reader(&view, request.at, permit);
         let (first, rest) = reader.window(&request.range, window_bytes)?;
         let mut whole = WholeList {
             revision: view.current,
@@ -125,7 +125,7 @@ impl WholeList {
             found: found.into_iter(),
             values: self.values,
             at: self.at.main,
-            base: pinned.map(|sources| sources.base.clone()),
+            db: pinned.map(|sources| sources.db.clone()),
         })
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kit::Rng;
 
 use super::*;
-use crate::base::BaseReader;
+use crate::db::DbReader;
 
 mod damage;
 mod sizes;
@@ -52,11 +52,11 @@ impl Store {
             }
         }
         let compacted = self.keyspace.compact(self.keyspace.revision().0).wait().unwrap();
-        self.keyspace.wait_swept(compacted).unwrap();
+        self.keyspace.maintenance().wait_swept(compacted).unwrap();
     }
 
-    fn base(&self) -> Arc<BaseReader> {
-        self.keyspace.inner.shared.view().sources.base
+    fn db(&self) -> Arc<DbReader> {
+        self.keyspace.inner.shared.view().sources.db
     }
 
     /// The revisions whose value cannot be read. Every other value must be the one that was written.
@@ -82,6 +82,6 @@ impl Store {
     }
 }
 
-fn format_of(machine: &Machine) -> u32 {
-    base::stored_format(&machine.environment().fs, &dir().join("base.redb")).unwrap()
+fn announces_compression(machine: &Machine) -> bool {
+    db::stored_features(&machine.environment().fs, &dir().join("base.redb")).unwrap().has(db::Feature::CompressedValues)
 }

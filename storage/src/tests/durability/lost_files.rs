@@ -13,7 +13,7 @@ const SMALL: usize = 100;
 const LARGE: usize = 6000;
 
 fn open(machine: &Machine) -> Keyspace {
-    let options = Options { recent_bytes: 4 << 20, recent_changes: 1000, ..small() };
+    let options = Options { memtable_bytes: 4 << 20, memtable_changes: 1000, ..small() };
     Keyspace::open(&dir(), options, machine.environment()).unwrap()
 }
 
@@ -79,7 +79,7 @@ const HARMS: [fn(&SimFs); 6] = [
 
 /// Waits for the repairs that a look begins.
 pub(super) fn look(keyspace: &Keyspace) {
-    keyspace.look_after_files();
+    keyspace.maintenance().look_after_files();
     keyspace.inner.shared.queue.wait_until_idle();
 }
 
@@ -159,7 +159,7 @@ fn a_power_cut_during_a_repair_leaves_every_write_or_a_refusal() {
         fill(&keyspace, 12..13, LARGE);
         each_power_cut(&machine, |after| match Keyspace::open(&dir(), small(), after.environment()) {
             Ok(keyspace) => check(&keyspace, 0..(keyspace.revision().0 as u64 - 1).max(12), LARGE),
-            Err(error) => assert!(matches!(error, Error::Corrupt { .. } | Error::LogMismatch { .. }), "{error}"),
+            Err(error) => assert!(matches!(error, Error::Corrupt { .. } | Error::WalMismatch { .. }), "{error}"),
         });
     }
 }
@@ -172,7 +172,7 @@ fn deleted_value_files_are_read_meanwhile_and_written_again() {
     keyspace.close().unwrap();
 
     // Another test of this process may hold all spare descriptors.
-    crate::log::keep_value_files_open(usize::MAX);
+    crate::wal::keep_value_files_open(usize::MAX);
     let keyspace = open(&machine);
     let before = files(&machine.disk, "val");
     assert!(before.len() > 1);
@@ -204,10 +204,10 @@ fn without_its_directory_the_keyspace_refuses_writes_and_gives_a_snapshot() {
         look,
         |keyspace| drop(keyspace.put(put("late", "1")).wait().unwrap_err()),
         |keyspace| drop(keyspace.flush()),
-        |keyspace| drop(keyspace.scrub_step(1 << 20).wait()),
+        |keyspace| drop(keyspace.maintenance().scrub_step(1 << 20).wait()),
         |keyspace| drop(keyspace.defragment().wait()),
     ];
-    crate::log::keep_value_files_open(usize::MAX);
+    crate::wal::keep_value_files_open(usize::MAX);
     for first_step in first_steps {
         let machine = Machine::new(1);
         let keyspace = open(&machine);
@@ -223,7 +223,7 @@ fn without_its_directory_the_keyspace_refuses_writes_and_gives_a_snapshot() {
         assert!(refusal.to_string().contains("save a snapshot"), "{refusal}");
         assert_eq!(keyspace.server().directory_loss(), Some(refusal));
 
-        keyspace.barrier().unwrap();
+        keyspace.server().barrier().unwrap();
         check(&keyspace, 0..40, LARGE);
         let mut snapshot = keyspace.snapshot();
         assert!(
@@ -257,12 +257,12 @@ fn a_store_that_has_taken_the_directorys_place_is_left_alone() {
 fn a_quiet_keyspace_flushes_after_a_minute_of_looks() {
     let keyspace = open(&Machine::new(1));
     fill(&keyspace, 0..5, SMALL);
-    let flushed = |head: &crate::engine::shared::Published| head.sources.base.applied().revision;
+    let flushed = |head: &crate::engine::shared::Published| head.sources.db.applied().revision;
 
     (1..QUIET_CHECKS).for_each(|_| look(&keyspace));
     assert!(keyspace.inner.shared.published().sources.frozen.is_none());
     assert_eq!(flushed(&keyspace.inner.shared.published()), Revision(1));
 
     look(&keyspace);
-    keyspace.inner.shared.wait_for_base(|head| (flushed(head) == Revision(6)).then_some(()));
+    keyspace.inner.shared.wait_for_db(|head| (flushed(head) == Revision(6)).then_some(()));
 }

@@ -1,4 +1,4 @@
-//! Large values that stay in the log: written once, relocated, removed, damaged, and on a disk that fills up.
+//! Large values that stay in the WAL: written once, relocated, removed, damaged, and on a disk that fills up.
 
 use std::ops::Range;
 use std::path::Path;
@@ -6,14 +6,14 @@ use std::path::Path;
 use super::*;
 use crate::fs::FileSystem;
 use crate::fs::sim::{CrashStyle, Prng};
-use crate::log::{LocalLog, Log};
+use crate::wal::{LocalWal, Wal};
 
 const KEYS: u64 = 200;
 const VALUE_BYTES: u64 = 6000;
 
 fn options() -> Options {
     let tuning = Tuning { by_turns: true, ..Tuning::STANDARD };
-    Options { recent_bytes: 4 << 20, recent_changes: 1000, tuning, ..small() }
+    Options { memtable_bytes: 4 << 20, memtable_changes: 1000, tuning, ..small() }
 }
 
 fn open(machine: &Machine) -> Keyspace {
@@ -34,8 +34,8 @@ fn settle(keyspace: &Keyspace) -> usize {
     let mut relocated = 0;
     for _ in 0..2 {
         keyspace.delete_range(delete("nothing")).wait().unwrap();
-        keyspace.freeze();
-        relocated += std::iter::from_fn(|| keyspace.give_turn()).filter(|task| *task == "carry").count();
+        keyspace.hooks().freeze();
+        relocated += std::iter::from_fn(|| keyspace.hooks().give_turn()).filter(|task| *task == "carry").count();
     }
     relocated
 }
@@ -69,26 +69,26 @@ fn check(keyspace: &Keyspace, numbers: impl Iterator<Item = u64>) {
 
 fn rewrite(keyspace: &Keyspace) -> Result<Shrunk, Error> {
     let shrunk = keyspace.defragment();
-    keyspace.rest();
+    keyspace.hooks().rest();
     settle(keyspace);
     shrunk.wait()
 }
 
-fn format(machine: &Machine) -> u32 {
-    base::stored_format(&machine.environment().fs, &dir().join("base.redb")).unwrap()
+fn announces_value_files(machine: &Machine) -> bool {
+    db::stored_features(&machine.environment().fs, &dir().join("base.redb")).unwrap().has_value_files()
 }
 
 #[test]
 fn values_are_written_once_count_as_data_and_enter_the_file_by_a_defragmentation() {
     let (machine, keyspace) = filled();
     let shared = &keyspace.inner.shared;
-    assert!(shared.base().bytes_written() < KEYS * VALUE_BYTES / 4);
-    assert!(shared.base().in_use_bytes() > KEYS * VALUE_BYTES);
-    assert_eq!(format(&machine), 6);
+    assert!(shared.db().bytes_written() < KEYS * VALUE_BYTES / 4);
+    assert!(shared.db().in_use_bytes() > KEYS * VALUE_BYTES);
+    assert!(announces_value_files(&machine));
     assert!(history(&keyspace, 2).iter().map(|change| change.key_value().unwrap().value).eq((0..KEYS).map(value)));
     assert!(rewrite(&keyspace).unwrap().bytes_after < KEYS * VALUE_BYTES * 5 / 4);
-    assert_eq!((format(&machine), value_files(&machine)), (3, vec![]));
-    // The new file and the log agree on the pins.
+    assert_eq!((announces_value_files(&machine), value_files(&machine)), (false, vec![]));
+    // The new file and the WAL agree on the pins.
     fill(&keyspace, KEYS..2 * KEYS);
     settle(&keyspace);
     assert!(value_files(&machine).len() > 15);
@@ -103,7 +103,7 @@ fn a_defragmentation_writes_each_value_once_and_survives_a_power_cut_at_any_step
     settle(&keyspace);
     machine.disk.record();
     let shrunk = keyspace.defragment();
-    keyspace.rest();
+    keyspace.hooks().rest();
     assert_eq!(settle(&keyspace), 0);
     assert!(shrunk.wait().is_ok() && value_files(&machine).is_empty());
     let tape = machine.disk.take_tape().unwrap();
@@ -133,7 +133,7 @@ fn values_in_the_log_are_compressed_by_the_defragmentation_that_follows_the_sett
 #[test]
 fn a_dead_file_goes_without_a_copy_once_its_last_reader_has_gone() {
     let (machine, keyspace) = filled();
-    let mut listing = keyspace.list(&RangeRequest::new(KeyRange::all())).unwrap();
+    let mut listing = keyspace.server().list(&RangeRequest::new(KeyRange::all())).unwrap();
     drop_keys(&keyspace, 0..KEYS);
     assert_eq!(settle(&keyspace), 0);
     let mut right = 0;
@@ -175,7 +175,7 @@ fn the_rest_of_sparse_files_is_relocated_and_survives_a_power_cut_at_any_step() 
 fn scrubbed(machine: &Machine) -> String {
     let (keyspace, mut damage) = (machine.after_power_cut(CrashStyle::KeepAll).open().unwrap(), String::new());
     loop {
-        let step = keyspace.scrub_step(1 << 16).wait().unwrap();
+        let step = keyspace.maintenance().scrub_step(1 << 16).wait().unwrap();
         damage.extend(step.damage.iter().map(Error::to_string));
         if step.done {
             return damage;
@@ -211,7 +211,7 @@ fn a_read_from_a_truncated_file_raises_the_verdict() {
     file.unwrap().set_len(0).unwrap();
 
     assert!(matches!(keyspace.range(&RangeRequest::new(KeyRange::all())), Err(Error::Corrupt { .. })));
-    keyspace.look_after_files();
+    keyspace.maintenance().look_after_files();
     assert!(keyspace.corruption().unwrap().to_string().contains(".val") && !keyspace.server().is_read_only());
 }
 
@@ -232,7 +232,7 @@ fn values_of_a_frame_that_the_scrub_finds_damaged_are_copied_from_memory() {
         Keyspace::open(&dir(), Options { tuning: Tuning::STANDARD, ..options() }, machine.environment()).unwrap();
     fill(&keyspace, 0..30);
     machine.disk.flip_bit(dir().join("segments/0000000000000001.seg"), 8 * 5000).unwrap();
-    while !keyspace.scrub_step(1 << 20).wait().unwrap().done {}
+    while !keyspace.maintenance().scrub_step(1 << 20).wait().unwrap().done {}
     keyspace.flush().unwrap();
     check(&keyspace, 0..30);
 }
@@ -244,8 +244,8 @@ fn a_disk_that_fills_up_has_no_values_in_the_log_when_puts_are_refused() {
     let (keyspace, mut keys, mut files_max) = (open(&machine), 0, 0);
     let write = |number: u64| {
         let pending = keyspace.put(put(&number.to_string(), value(number)));
-        keyspace.rest();
-        while keyspace.space_use().writes_wait && keyspace.give_turn().is_some() {}
+        keyspace.hooks().rest();
+        while keyspace.maintenance().space_use().writes_wait && keyspace.hooks().give_turn().is_some() {}
         pending.wait()
     };
     while write(keys).is_ok() {
@@ -265,21 +265,26 @@ fn values_leave_the_log_before_anybody_else_gets_it() {
     let member = machine.after_power_cut(CrashStyle::KeepAll);
     MemberDirectory::lock(&dir(), small(), &member.environment()).unwrap().become_member(1, MemberId(1)).unwrap();
     let fs = member.environment().fs;
-    base::BaseReader::of_file(&fs, &dir().join("base.redb"), 1 << 20).unwrap().verify().unwrap();
+    db::DbReader::of_file(&fs, &dir().join("base.redb"), 1 << 20).unwrap().verify().unwrap();
 
     let sender = machine.after_power_cut(CrashStyle::KeepAll).open().unwrap();
-    base::copy::transfer::receive(&fs, Path::new("/received"), 1 << 20, sender.state_pieces(Position(1)).unwrap())
-        .unwrap();
-    base::BaseReader::of_file(&fs, Path::new("/received"), 1 << 20).unwrap().verify().unwrap();
+    db::copy::transfer::receive(
+        &fs,
+        Path::new("/received"),
+        1 << 20,
+        sender.replica().state_pieces(Position(1)).unwrap(),
+    )
+    .unwrap();
+    db::DbReader::of_file(&fs, Path::new("/received"), 1 << 20).unwrap().verify().unwrap();
 
     let environment = machine.environment();
-    let id = crate::data_dir::Directory::open_read_only(&environment.fs, &dir()).unwrap().identity.log;
-    let log: Box<dyn Log> =
-        Box::new(LocalLog::open(environment.fs.clone(), &dir().join("segments"), id, 64 << 10).unwrap());
-    let keyspace = Keyspace::open_with_log(&dir(), options(), environment, log).unwrap();
+    let id = crate::dir::Directory::open_read_only(&environment.fs, &dir()).unwrap().identity.wal;
+    let wal: Box<dyn Wal> =
+        Box::new(LocalWal::open(environment.fs.clone(), &dir().join("segments"), id, 64 << 10).unwrap());
+    let keyspace = open_with_wal(&dir(), options(), environment, wal).unwrap();
     fill(&keyspace, KEYS..2 * KEYS);
     settle(&keyspace);
-    assert_eq!(format(&machine), 3);
+    assert!(!announces_value_files(&machine));
     check(&keyspace, 0..2 * KEYS);
 }
 
@@ -303,14 +308,14 @@ fn a_disk_that_others_fill_within_a_step_of_relocation_costs_only_ballast() {
     let keyspace =
         Keyspace::open(&dir(), Options { ballast_bytes: 4 << 20, ..options() }, machine.environment()).unwrap();
     drop_keys(&keyspace, (0..KEYS).filter(|number| number % 3 != 0));
-    keyspace.freeze();
-    while keyspace.give_turn().unwrap() != "carry" {}
-    let base = keyspace.inner.shared.base();
-    let segment = base.used_files().segments().next().unwrap().0;
-    let step = base.plan_relocation(segment).unwrap();
+    keyspace.hooks().freeze();
+    while keyspace.hooks().give_turn().unwrap() != "carry" {}
+    let db = keyspace.inner.shared.db();
+    let segment = db.used_files().segments().next().unwrap().0;
+    let step = db.plan_relocation(segment).unwrap();
     let volume = machine.disk.volume(&dir()).unwrap();
     machine.disk.set_capacity(volume.total - volume.free);
-    base.relocate(&step).unwrap();
+    db.relocate(&step).unwrap();
     assert!(settle(&keyspace) > 10 && value_files(&machine).len() < 2);
     check(&keyspace, (0..KEYS).step_by(3));
 }
@@ -318,17 +323,17 @@ fn a_disk_that_others_fill_within_a_step_of_relocation_costs_only_ballast() {
 #[test]
 fn a_scrub_goes_on_behind_a_value_that_was_relocated_meanwhile() {
     let (_machine, keyspace) = filled();
-    let base = keyspace.inner.shared.base();
-    (0..KEYS + 10).for_each(|_| assert!(!base.scrub_step(1).unwrap().done));
-    base.relocate_all().unwrap();
-    while !base.scrub_step(1 << 20).unwrap().done {}
+    let db = keyspace.inner.shared.db();
+    (0..KEYS + 10).for_each(|_| assert!(!db.scrub_step(1).unwrap().done));
+    db.relocate_all().unwrap();
+    while !db.scrub_step(1 << 20).unwrap().done {}
 }
 
 #[test]
 fn a_scrub_raises_no_alarm_when_a_defragmentation_replaces_pointers_that_it_has_passed() {
     for steps in [10, KEYS + 10, 2 * KEYS] {
         let (_machine, keyspace) = filled();
-        let scrub_step = |bytes| keyspace.inner.shared.base().scrub_step(bytes).unwrap();
+        let scrub_step = |bytes| keyspace.inner.shared.db().scrub_step(bytes).unwrap();
         (0..steps).for_each(|_| assert!(!scrub_step(1).done));
         rewrite(&keyspace).unwrap();
         while !scrub_step(1 << 20).done {}
@@ -338,7 +343,7 @@ fn a_scrub_raises_no_alarm_when_a_defragmentation_replaces_pointers_that_it_has_
 #[test]
 fn a_step_of_relocation_needs_no_more_space_than_it_asks_for() {
     let machine = Machine::new(1);
-    let options = Options { segment_bytes: 2400 << 10, cache_bytes: 64 << 20, recent_bytes: 16 << 20, ..options() };
+    let options = Options { segment_bytes: 2400 << 10, cache_bytes: 64 << 20, memtable_bytes: 16 << 20, ..options() };
     let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
     // Such values take redb's large pages, which it places behind gaps.
     for number in 0..400 {
@@ -347,16 +352,16 @@ fn a_step_of_relocation_needs_no_more_space_than_it_asks_for() {
             settle(&keyspace);
         }
     }
-    let base = keyspace.inner.shared.base();
-    assert!(base.used_files().value_bytes() > 16 << 20);
-    let oldest = || base.used_files().segments().next();
+    let db = keyspace.inner.shared.db();
+    assert!(db.used_files().value_bytes() > 16 << 20);
+    let oldest = || db.used_files().segments().next();
     while let Some((segment, _)) = oldest() {
         let volume = machine.disk.volume(&dir()).unwrap();
         let step = (8..64).find_map(|eighths| {
             machine.disk.set_capacity(volume.total - volume.free + (eighths << 17));
-            base.plan_relocation(segment).ok()
+            db.plan_relocation(segment).ok()
         });
-        base.relocate(&step.unwrap()).unwrap();
+        db.relocate(&step.unwrap()).unwrap();
     }
 }
 
@@ -366,10 +371,10 @@ fn a_lost_sector_of_the_last_frame_costs_one_value_before_and_after_a_start() {
     let keyspace = open(&machine);
     let success = (0..10).map(|number| Op::Put(put(&number.to_string(), value(number)))).collect();
     keyspace.txn(Txn { success, ..Txn::default() }).wait().unwrap();
-    keyspace.freeze();
-    while keyspace.give_turn().is_some() {}
+    keyspace.hooks().freeze();
+    while keyspace.hooks().give_turn().is_some() {}
     let machine = machine.after_power_cut(CrashStyle::KeepAll);
-    assert_eq!(format(&machine), 6);
+    assert!(announces_value_files(&machine));
     let file = machine.disk.files().into_iter().rfind(|path| path.extension().is_some_and(|kind| kind == "seg"));
     machine.disk.zero(file.unwrap(), 4096 + 1024, 512).unwrap();
     check(&salvaged(&machine), 1..10);

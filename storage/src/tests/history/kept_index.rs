@@ -1,11 +1,11 @@
-//! The rows of kept history leave `index`: on a compaction, in an older file, through power cuts, and back again.
+//! The rows of kept history leave `index`: on a compaction, in a file without the table, and through power cuts.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::Unbounded;
 use std::path::Path;
 
 use super::*;
-use crate::base::copy::transfer::{self, StatePieces};
+use crate::db::copy::transfer::{self, StatePieces};
 use crate::fs::FileSystem;
 use crate::fs::sim::{CrashStyle, Prng};
 use crate::tests::damage::salvaging::{everything, out, salvaged};
@@ -14,13 +14,13 @@ const LIVING: u64 = 20;
 
 fn open(machine: &Machine) -> Keyspace {
     let tuning = Tuning { sweep_rows: 100..=100, by_turns: true };
-    let options = Options { recent_bytes: 64 << 20, recent_changes: 100_000, cache_bytes: 0, tuning, ..small() };
+    let options = Options { memtable_bytes: 64 << 20, memtable_changes: 100_000, cache_bytes: 0, tuning, ..small() };
     Keyspace::open(&dir(), options, machine.environment()).unwrap()
 }
 
 fn settle(keyspace: &Keyspace) {
-    keyspace.freeze();
-    while keyspace.give_turn().is_some() {}
+    keyspace.hooks().freeze();
+    while keyspace.hooks().give_turn().is_some() {}
 }
 
 fn compact(keyspace: &Keyspace) {
@@ -50,9 +50,18 @@ fn aged(deleted: u64, versions: u64) -> (Machine, Keyspace) {
     (machine, keyspace)
 }
 
+/// Replaces the database file of a closed store by one with all rows in `index`, as a member receives it.
+fn unmove_rows(machine: &Machine) {
+    let (fs, file, received) = (disk_of(machine), dir().join("base.redb"), dir().join("base.new"));
+    let chunks = StatePieces::new(db::DbReader::of_file(&fs, &file, 1 << 20).unwrap().into());
+    transfer::receive(&fs, &received, 1 << 20, chunks).unwrap();
+    fs.rename(&received, &file).unwrap();
+    fs.sync_dir(&dir()).unwrap();
+}
+
 /// The rows in `index` and in `kept_index`.
 fn rows(keyspace: &Keyspace) -> (u64, u64) {
-    keyspace.inner.shared.view().sources.base.partition_rows()
+    keyspace.inner.shared.view().sources.db.partition_rows()
 }
 
 /// Every version that kept history shows.
@@ -92,9 +101,9 @@ fn a_call_about_the_present_reads_no_page_of_kept_history() {
             &|| drop(keyspace.put(put("job/05/x", "")).wait().unwrap()),
         ];
         calls.map(|call| {
-            let before = keyspace.inner.shared.base().bytes_read();
+            let before = keyspace.inner.shared.db().bytes_read();
             call();
-            keyspace.inner.shared.base().bytes_read() - before
+            keyspace.inner.shared.db().bytes_read() - before
         })
     };
 
@@ -107,7 +116,7 @@ fn a_call_about_the_present_reads_no_page_of_kept_history() {
 }
 
 #[test]
-fn an_older_file_is_converted_in_the_background_and_back_through_power_cuts() {
+fn an_older_file_is_converted_in_the_background_through_power_cuts() {
     let (machine, keyspace) = aged(200, 20);
     let (moved, versions) = (rows(&keyspace), kept_versions(&keyspace).unwrap());
     assert_eq!((moved.0, versions.len()), (LIVING, 800));
@@ -121,10 +130,7 @@ fn an_older_file_is_converted_in_the_background_and_back_through_power_cuts() {
         settle(&keyspace);
         assert_eq!(rows(&keyspace), moved);
     };
-    let merge = || assert_eq!(merge_kept_index(&dir(), &disk_of(&machine)), Ok(moved.1));
-    with_power_cuts(&machine, merge, is_whole_and_converts);
-    assert_eq!(merge_kept_index(&dir(), &disk_of(&machine)), Ok(0));
-    assert_eq!(base::stored_format(&disk_of(&machine), &dir().join("base.redb")), Ok(5));
+    unmove_rows(&machine);
 
     let keyspace = open(&machine);
     assert_eq!(rows(&keyspace), (moved.0 + moved.1, 0));
@@ -134,21 +140,21 @@ fn an_older_file_is_converted_in_the_background_and_back_through_power_cuts() {
 #[test]
 fn a_transfer_has_the_bytes_of_a_file_without_the_table() {
     let chunks = |keyspace: &Keyspace| -> Vec<Vec<u8>> {
-        StatePieces::new(keyspace.inner.shared.view().sources.base).map(Result::unwrap).collect()
+        StatePieces::new(keyspace.inner.shared.view().sources.db).map(Result::unwrap).collect()
     };
     let (machine, keyspace) = aged(200, 20);
     let (sent, moved) = (chunks(&keyspace), rows(&keyspace));
     keyspace.close().unwrap();
     drop(keyspace);
 
-    merge_kept_index(&dir(), &disk_of(&machine)).unwrap();
+    unmove_rows(&machine);
     assert!(chunks(&open(&machine)) == sent);
 
     let received = Path::new("/received");
     transfer::receive(&disk_of(&machine), received, 1 << 20, sent.iter().map(Ok)).unwrap();
-    let base = base::Base::open(&disk_of(&machine), received, 1 << 20).unwrap();
-    while !base.sweep(base.reader().unwrap().applied().compacted, 100).unwrap().done {}
-    assert_eq!(base.reader().unwrap().partition_rows(), moved);
+    let db = db::Db::open(&disk_of(&machine), received, 1 << 20).unwrap();
+    while !db.sweep(db.reader().unwrap().applied().compacted, 100).unwrap().done {}
+    assert_eq!(db.reader().unwrap().partition_rows(), moved);
 }
 
 #[test]
@@ -159,8 +165,8 @@ fn a_flush_keeps_a_tombstone_while_an_older_put_lies_in_the_table() {
     keyspace.compact(keyspace.revision().0).wait().unwrap();
     keyspace.forget(KeyRange::single(key("job/00")), keyspace.revision()).wait().unwrap();
 
-    keyspace.freeze();
-    assert_eq!(keyspace.give_turn(), Some("flush"));
+    keyspace.hooks().freeze();
+    assert_eq!(keyspace.hooks().give_turn(), Some("flush"));
     keyspace.verify().unwrap();
     assert!(keyspace.history().get(b"job/00", RevisionPair::MAX).unwrap().is_none());
 }
@@ -175,11 +181,11 @@ fn a_flush_drops_no_version_before_the_older_ones_in_the_table() {
     keyspace.compact(keyspace.revision().0).wait().unwrap();
     keyspace.forget(KeyRange::single(key("job/00")), keyspace.revision()).wait().unwrap();
 
-    keyspace.freeze();
-    assert_eq!(keyspace.give_turn(), Some("flush"));
-    let base = keyspace.inner.shared.view().sources.base;
+    keyspace.hooks().freeze();
+    assert_eq!(keyspace.hooks().give_turn(), Some("flush"));
+    let db = keyspace.inner.shared.view().sources.db;
     for revision in (2..=21).map(Revision) {
-        assert_eq!(base.get(b"job/00", RevisionPair::last_of(revision)).unwrap().unwrap().0.main, revision);
+        assert_eq!(db.get(b"job/00", RevisionPair::last_of(revision)).unwrap().unwrap().0.main, revision);
     }
 }
 
@@ -191,7 +197,7 @@ fn the_feature_goes_with_the_last_row() {
     compact(&keyspace);
     assert_eq!(rows(&keyspace), (LIVING + 1, 0));
     keyspace.close().unwrap();
-    assert_eq!(base::stored_format(&disk_of(&machine), &dir().join("base.redb")), Ok(3));
+    assert_eq!(db::stored_features(&disk_of(&machine), &dir().join("base.redb")), Ok(db::Features::NONE));
 }
 
 #[test]
@@ -200,7 +206,7 @@ fn rows_stay_where_they_are_on_a_tight_volume_until_a_defragmentation() {
     let moved = rows(&keyspace);
     keyspace.close().unwrap();
     drop(keyspace);
-    merge_kept_index(&dir(), &disk_of(&machine)).unwrap();
+    unmove_rows(&machine);
 
     machine.disk.set_capacity(16 << 20);
     let keyspace = open(&machine);
@@ -224,9 +230,9 @@ fn a_compaction_of_many_deletions_has_the_memtable_flushed() {
         keyspace.delete_range(DeleteRange { range: KeyRange::all(), prev_kv: false }).wait().unwrap();
         keyspace.compact(keyspace.revision().0).wait().unwrap();
 
-        keyspace.look_after_files();
-        keyspace.rest();
-        assert_eq!(keyspace.part_waits(), is_flushed);
+        keyspace.maintenance().look_after_files();
+        keyspace.hooks().rest();
+        assert_eq!(keyspace.hooks().memtable_awaits_flush(), is_flushed);
     }
 }
 
@@ -234,7 +240,7 @@ fn a_compaction_of_many_deletions_has_the_memtable_flushed() {
 mod slow {
     use super::*;
 
-    /// Each page is lost in turn, with and without a page of `history`.
+    /// Each page is lost in turn, with and without a page of `changes`.
     #[test]
     fn no_damaged_page_gives_a_wrong_version_or_brings_an_old_one_back() {
         let (sound, keyspace) = aged(200, 20);
@@ -305,8 +311,8 @@ fn a_salvage_without_the_wal_refuses_the_revisions_that_a_lost_compaction_has_sw
         }
         settle(&keyspace);
         keyspace.compact(9).wait().unwrap();
-        while keyspace.give_turn().is_some() {}
-        assert!(keyspace.inner.shared.view().sources.base.applied().compacted < Revision(9), "it is not flushed");
+        while keyspace.hooks().give_turn().is_some() {}
+        assert!(keyspace.inner.shared.view().sources.db.applied().compacted < Revision(9), "it is not flushed");
 
         let machine = machine.after_power_cut(CrashStyle::KeepAll);
         let wal = dir().join("segments");

@@ -5,7 +5,7 @@ use super::*;
 /// Flushes only when it is told to, and runs one task per turn.
 fn open(machine: &Machine) -> Keyspace {
     let tuning = Tuning { sweep_rows: 100_000..=100_000, by_turns: true };
-    let options = Options { recent_bytes: 64 << 20, recent_changes: 100_000, tuning, ..small() };
+    let options = Options { memtable_bytes: 64 << 20, memtable_changes: 100_000, tuning, ..small() };
     Keyspace::open(&dir(), options, machine.environment()).unwrap()
 }
 
@@ -18,12 +18,12 @@ fn write_for(machine: &Machine, keyspace: &Keyspace, seconds: u64) {
 
 /// Flushes, and then runs all other tasks. Returns their names.
 fn settle(keyspace: &Keyspace) -> Vec<&'static str> {
-    keyspace.freeze();
-    std::iter::from_fn(|| keyspace.give_turn()).collect()
+    keyspace.hooks().freeze();
+    std::iter::from_fn(|| keyspace.hooks().give_turn()).collect()
 }
 
 fn marks_stored(keyspace: &Keyspace) -> u64 {
-    keyspace.inner.shared.view().sources.base.marks_stored()
+    keyspace.inner.shared.view().sources.db.marks_stored()
 }
 
 #[test]
@@ -33,8 +33,8 @@ fn a_flush_removes_as_many_marks_as_it_adds() {
     for _ in 0..3 {
         write_for(&machine, &keyspace, 1500);
         keyspace.compact(keyspace.revision().0 - 99).wait().unwrap();
-        keyspace.freeze();
-        assert_eq!(keyspace.give_turn(), Some("flush"));
+        keyspace.hooks().freeze();
+        assert_eq!(keyspace.hooks().give_turn(), Some("flush"));
         assert_eq!(marks_stored(&keyspace), 100);
     }
 }
@@ -57,7 +57,7 @@ fn an_idle_store_removes_a_backlog_of_marks_in_steps_and_keeps_the_dates_of_its_
         let restarted = open(&machine.after_power_cut(fs::sim::CrashStyle::Pages));
         restarted.verify().unwrap();
         let view = restarted.history();
-        let floor_second = view.floor().0.cast_unsigned() - 1;
-        assert_eq!(view.time_of(view.floor()), Ok(Some(EPOCH_MS + floor_second * 1000)));
+        let floor_second = view.oldest_retained().0.cast_unsigned() - 1;
+        assert_eq!(view.time_of(view.oldest_retained()), Ok(Some(EPOCH_MS + floor_second * 1000)));
     }
 }

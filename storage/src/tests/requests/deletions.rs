@@ -7,7 +7,7 @@ use crate::tests::replication::members::SharedLog;
 /// The weight of a tombstone with a key of `fill`, and of one with a lease.
 const KEY_BYTES: usize = 288 + 7;
 const LEASED_KEY_BYTES: usize = KEY_BYTES + 96 + 7;
-/// The keys without a lease that fit. They weigh several times as much as `recent` holds.
+/// The keys without a lease that fit. They weigh several times as much as `memtables` holds.
 const FIT: usize = 1000;
 const LIMIT: usize = FIT * KEY_BYTES;
 
@@ -47,7 +47,7 @@ fn count(keyspace: &Keyspace, prefix: &str) -> usize {
 
 /// The number of keys that each revision has deleted, until a watch from `from` has seen `keys` deletions.
 fn deleted_by_revision(keyspace: &Keyspace, from: Revision, keys: usize) -> Vec<usize> {
-    let stream = keyspace.watch_stream();
+    let stream = keyspace.server().watch_stream();
     stream.create(WatchSpec { start: StartAt::Revision(from.0), no_put: true, ..WatchSpec::new(KeyRange::all()) });
     revisions_of(&stream, keys).chunk_by(|a, b| a == b).map(<[Revision]>::len).collect()
 }
@@ -65,8 +65,8 @@ fn revisions_of(stream: &WatchStream, events: usize) -> Vec<Revision> {
 }
 
 fn assert_within_limit(keyspace: &Keyspace) {
-    let weight = keyspace.inner.shared.view().sources.recent_weight();
-    assert!(weight <= LIMIT + small().recent_bytes, "{weight} bytes are in memory");
+    let weight = keyspace.inner.shared.view().sources.memtable_weight();
+    assert!(weight <= LIMIT + small().memtable_bytes, "{weight} bytes are in memory");
 }
 
 #[test]
@@ -76,10 +76,10 @@ fn a_deletion_that_does_not_fit_is_refused_before_the_log_with_the_number_that_f
     let position = keyspace.status().applied;
 
     let refusal = keyspace.delete_range(prefix("a/")).wait().unwrap_err();
-    assert_eq!(refusal.deletable_keys(), Some(FIT));
+    assert_eq!(crate::tests::deletable_keys(&refusal), Some(FIT));
     assert!(refusal.to_string().contains("only 1000 fit"), "{refusal}");
     let with_previous = keyspace.delete_range(between(0, FIT).with_prev_kv()).wait().unwrap_err();
-    assert!(with_previous.deletable_keys().unwrap() < FIT);
+    assert!(crate::tests::deletable_keys(&with_previous).unwrap() < FIT);
     assert_eq!(keyspace.status().applied, position);
 
     assert_eq!(keyspace.delete_range(between(0, FIT)).wait().unwrap().deleted, FIT as i64);
@@ -95,7 +95,7 @@ fn long_keys_count_with_their_length() {
     }
 
     let refusal = keyspace.delete_range(prefix("a")).wait().unwrap_err();
-    assert_eq!(refusal.deletable_keys(), Some(LIMIT / (288 + 10_006)));
+    assert_eq!(crate::tests::deletable_keys(&refusal), Some(LIMIT / (288 + 10_006)));
 }
 
 #[test]
@@ -106,9 +106,9 @@ fn the_ranges_of_a_transaction_count_together_and_each_key_once() {
     let delete = |from, to| Op::DeleteRange(between(from, to));
 
     let nested = txn(vec![delete(0, 600), Op::Txn(txn(vec![delete(1000, 1600)]))]);
-    assert_eq!(keyspace.txn(nested).wait().unwrap_err().deletable_keys(), Some(FIT));
+    assert_eq!(crate::tests::deletable_keys(&keyspace.txn(nested).wait().unwrap_err()), Some(FIT));
     let extended = txn(vec![delete(500, 1001), delete(0, 600)]);
-    assert_eq!(keyspace.txn(extended).wait().unwrap_err().deletable_keys(), Some(FIT));
+    assert_eq!(crate::tests::deletable_keys(&keyspace.txn(extended).wait().unwrap_err()), Some(FIT));
 
     keyspace.txn(txn(vec![delete(300, 1000), delete(0, 900), delete(10, 20)])).wait().unwrap();
     assert_eq!(count(&keyspace, "a/"), FIT);
@@ -120,7 +120,7 @@ fn deletions_that_are_queued_together_take_turns_with_flushes() {
     fill(&keyspace, "a", 4 * FIT, None);
 
     keyspace.inner.shared.queue.hold(true);
-    let deletions = [1, 2, 3, 4].map(|part| keyspace.delete_range(between(0, part * FIT)));
+    let deletions = [1, 2, 3, 4].map(|memtable| keyspace.delete_range(between(0, memtable * FIT)));
     let last = keyspace.put(put("a/", "stays"));
     keyspace.inner.shared.queue.hold(false);
 
@@ -142,7 +142,7 @@ fn leases_that_fit_alone_expire_in_one_revision_each() {
     let from = keyspace.revision().next();
 
     machine.clock.advance(11_000);
-    keyspace.poke();
+    keyspace.hooks().poke();
     assert_eq!(deleted_by_revision(&keyspace, from, 2800), [700; 4]);
     assert_within_limit(&keyspace);
 }
@@ -158,7 +158,7 @@ fn a_lease_that_does_not_fit_is_not_revoked_but_expires_in_stages() {
     let from = keyspace.revision().next();
 
     let refusal = keyspace.lease_revoke(LeaseId(1)).wait().unwrap_err();
-    assert_eq!(refusal.deletable_keys(), Some(LIMIT / LEASED_KEY_BYTES));
+    assert_eq!(crate::tests::deletable_keys(&refusal), Some(LIMIT / LEASED_KEY_BYTES));
 
     machine.clock.advance(11_000);
     for lease in [1, 2] {
@@ -203,23 +203,23 @@ fn a_lease_that_has_lost_keys_is_not_renewed_after_a_power_cut() {
 
 #[test]
 fn a_member_flushes_between_the_deletions_of_another_when_it_follows_and_when_it_replays() {
-    let log = SharedLog::default();
+    let wal = SharedLog::default();
     let start = |id: u64, limit: usize| {
         let mut directory = MemberDirectory::lock(&dir(), small(), &Machine::new(id).environment()).unwrap();
         directory.become_member(1, MemberId(id)).unwrap();
-        directory.deletion_bytes(limit).open(Box::new(log.clone())).unwrap()
+        directory.deletion_bytes(limit).open(Box::new(wal.clone())).unwrap()
     };
-    let leader = log.start_with(&Machine::new(1), 1, Options { recent_bytes: 64 << 20, ..small() });
+    let leader = wal.start_with(&Machine::new(1), 1, Options { memtable_bytes: 64 << 20, ..small() });
     let follower = start(2, LIMIT);
-    log.elect(1);
+    wal.elect(1);
     fill(&leader, "a", 4 * FIT, None);
 
-    for part in 1..=4 {
-        leader.delete_range(between(0, part * FIT)).wait().unwrap();
+    for memtable in 1..=4 {
+        leader.delete_range(between(0, memtable * FIT)).wait().unwrap();
     }
 
     for member in [follower, start(3, LIMIT)] {
-        member.barrier().unwrap();
+        member.server().barrier().unwrap();
         assert_within_limit(&member);
         assert_eq!((member.revision(), count(&member, "a/")), (leader.revision(), 0));
     }
@@ -228,12 +228,12 @@ fn a_member_flushes_between_the_deletions_of_another_when_it_follows_and_when_it
 #[test]
 fn every_watch_gets_its_events_of_a_mass_deletion() {
     const KEYS: usize = 60_000;
-    let options = Options { recent_bytes: 64 << 20, recent_changes: 400_000, ..small() };
+    let options = Options { memtable_bytes: 64 << 20, memtable_changes: 400_000, ..small() };
     let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
     fill(&keyspace, "a", KEYS, None);
     let last = name("a", KEYS - 1);
     let watch = |range: KeyRange| {
-        let stream = keyspace.watch_stream();
+        let stream = keyspace.server().watch_stream();
         stream.create(WatchSpec::new(range));
         stream
     };

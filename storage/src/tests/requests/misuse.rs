@@ -1,20 +1,20 @@
 //! Callers that do what they should not: they are told, and harm nobody.
 
 use super::*;
-use crate::log::MemoryLog;
-use crate::read::tally::RangeCounts;
+use crate::mvcc::read::range_count::RangeCounts;
+use crate::wal::MemoryWal;
 
 #[test]
 fn a_log_that_is_not_the_directorys_own_is_refused() {
     let machine = Machine::new(1);
-    let open = |log: &MemoryLog| Keyspace::open_with_log(&dir(), small(), machine.environment(), Box::new(log.clone()));
-    let own = MemoryLog::new(LogId(7));
+    let open = |wal: &MemoryWal| open_with_wal(&dir(), small(), machine.environment(), Box::new(wal.clone()));
+    let own = MemoryWal::new(WalId(7));
     let keyspace = open(&own).unwrap();
     keyspace.put(put("a", "1")).wait().unwrap();
     drop(keyspace);
-    // Base is still empty, so that nothing but the name tells that this log continues something else.
-    match open(&MemoryLog::new(LogId(8))) {
-        Err(Error::LogMismatch { .. }) => {}
+    // The database file is still empty, so that nothing but the name tells that this WAL continues something else.
+    match open(&MemoryWal::new(WalId(8))) {
+        Err(Error::WalMismatch { .. }) => {}
         other => panic!("{other:?}"),
     }
     assert_eq!(get(&open(&own).unwrap(), "a").unwrap().value, "1");
@@ -50,7 +50,7 @@ fn no_lease_has_the_id_that_means_none() {
 #[should_panic(expected = "must contain only ranges")]
 fn a_transaction_that_writes_is_not_run_as_a_read() {
     let keyspace = Machine::new(1).open().unwrap();
-    drop(keyspace.read_txn(&Txn { success: vec![Op::Put(put("a", "1"))], ..Txn::default() }));
+    drop(keyspace.server().read_txn(&Txn { success: vec![Op::Put(put("a", "1"))], ..Txn::default() }));
 }
 
 #[test]

@@ -14,7 +14,7 @@ fn keeping(machine: &Machine, options: &Options, bytes_max: u64) -> Keyspace {
 fn churn(keyspace: &Keyspace, versions: usize, value_bytes: usize) {
     (0..versions).for_each(|_| drop(keyspace.put(put("busy", vec![7; value_bytes])).wait().unwrap()));
     compact_to_the_end(keyspace);
-    keyspace.wait_swept(keyspace.revision()).unwrap();
+    keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
 }
 
 #[test]
@@ -22,16 +22,15 @@ fn the_oldest_versions_go_at_the_limit_and_all_without_a_policy() {
     let machine = Machine::new(1);
     let keyspace = keeping(&machine, &small(), 200_000);
     churn(&keyspace, 10, 15_000);
-    assert_eq!(keyspace.history().floor(), Revision(1));
+    assert_eq!(keyspace.history().oldest_retained(), Revision(1));
     churn(&keyspace, 100, 1000);
-    let (oldest_retained, (bytes, _)) = (keyspace.history().floor(), keyspace.history().bytes());
+    let (oldest_retained, (bytes, _)) = (keyspace.history().oldest_retained(), keyspace.history().bytes());
     assert!(oldest_retained <= Revision(8) && bytes <= 200_000, "{bytes} bytes since {oldest_retained}");
     keyspace.keep_history(None).unwrap();
-    keyspace.wait_swept(keyspace.revision()).unwrap();
-    assert_eq!((keyspace.history().floor(), keyspace.history().bytes()), (Revision(111), (0, 0)));
+    keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
+    assert_eq!((keyspace.history().oldest_retained(), keyspace.history().bytes()), (Revision(111), (0, 0)));
     keyspace.close().unwrap();
-    let older = Keyspace::older_formats_with(&dir(), &machine.environment(), Some(&HistoryPolicy::new(Duration::MAX)));
-    assert_eq!(older, [OlderFormat { part: "database file", found: 3, raised: 5 }]);
+    assert_eq!(db::stored_features(&machine.environment().fs, &dir().join("base.redb")), Ok(db::Features::NONE));
 }
 
 #[test]
@@ -54,7 +53,7 @@ fn no_put_is_refused_while_history_can_free_space_for_it() {
             let refusal = (0..).find_map(|nth| keyspace.put(put(&format!("{nth}"), vec![1; value_bytes])).wait().err());
             assert_eq!(refusal, Some(Error::NoSpace));
             // The two reserves, and less than the put lacks.
-            let kept = keyspace.space_use().history_bytes;
+            let kept = keyspace.maintenance().space_use().history_bytes;
             assert!(kept < 300_000 + 11 * value_bytes as u64 / 10, "{kept} with {quota_bytes:?} and {value_bytes}");
             keyspace.delete_range(everything()).wait().unwrap();
             compact_to_the_end(&keyspace);
@@ -78,5 +77,5 @@ fn a_put_that_can_never_fit_costs_no_history() {
     let keyspace = keeping(&Machine::new(4), &Options { quota_bytes: Some(2 << 20), ..small() }, u64::MAX);
     churn(&keyspace, 10, 10_000);
     assert_eq!(keyspace.put(put("huge", vec![1; 3 << 20])).wait(), Err(Error::NoSpace));
-    assert_eq!(keyspace.history().floor(), Revision(1));
+    assert_eq!(keyspace.history().oldest_retained(), Revision(1));
 }

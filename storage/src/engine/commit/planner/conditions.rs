@@ -8,19 +8,19 @@
 //! - The transaction has more than `BRANCHES_MAX` branches to record.
 //! - On a member, another frame was applied between the planning and this frame. `apply` detects that by itself.
 //!
-//! The result is deterministic in each case, because it depends only on the log.
+//! The result is deterministic in each case, because it depends only on the WAL.
 
 use std::collections::HashSet;
 
 use bytes::Bytes;
 
-use crate::api::error::Error;
-use crate::api::request::{Compare, KeyRange, Op, RangeEnd, Txn};
-use crate::apply::branches::{Branches, Taken};
-use crate::apply::command::Command;
-use crate::apply::txn::Effort;
 use crate::engine::commit::planner::Store;
 use crate::engine::queue::Queued;
+use crate::model::error::Error;
+use crate::model::request::{Compare, KeyRange, Op, RangeEnd, Txn};
+use crate::mvcc::apply::branches::{Branches, Taken};
+use crate::mvcc::apply::command::Command;
+use crate::mvcc::apply::txn::Effort;
 
 /// The most branches that are logged for one command. This many fit into a frame even beside the largest command.
 const BRANCHES_MAX: usize = 512;
@@ -54,16 +54,12 @@ impl WrittenKeys {
 
         let mut effort = Effort::within(queued.effort_max);
         let chosen = store.choose(txn, &mut effort);
-        if self.affects(txn) {
-            return Some(Decision {
-                branches: chosen.map(|_| None),
-                effort: effort.spent,
-                replay_effort: effort.spent,
-            });
-        }
+        let has_too_many_branches = chosen.as_ref().is_ok_and(|branches| branches.len() > BRANCHES_MAX);
+        let is_evaluated_again = has_too_many_branches || self.affects(txn);
 
-        let branches = chosen.map(|branches| if branches.len() <= BRANCHES_MAX { Some(branches) } else { None });
-        Some(Decision { branches, effort: effort.spent, replay_effort: 0 })
+        let branches = chosen.map(|branches| if is_evaluated_again { None } else { Some(branches) });
+        let replay_effort = if is_evaluated_again { effort.spent } else { 0 };
+        Some(Decision { branches, effort: effort.spent, replay_effort })
     }
 
     fn add(&mut self, command: &Command) {

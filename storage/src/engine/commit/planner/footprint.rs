@@ -5,9 +5,9 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::api::request::{At, KeyRange, Op, Put, PutLease, RangeEnd, Txn};
-use crate::api::types::LeaseId;
-use crate::apply::command::Command;
+use crate::model::request::{At, KeyRange, Op, Put, PutLease, RangeEnd, Txn};
+use crate::model::types::LeaseId;
+use crate::mvcc::apply::command::Command;
 
 /// Ranges are compared one by one. More ranges than this count as all keys.
 const RANGES_MAX: usize = 256;
@@ -31,7 +31,7 @@ pub(super) struct Footprint {
 impl Footprint {
     /// The footprint that the command itself names. A revocation also concerns the keys of its lease.
     ///
-    /// Alarms, users and roles have none: they apply to each write at its position in the log, however long it has
+    /// Alarms, users and roles have none: they apply to each write at its position in the WAL, however long it has
     /// waited.
     pub(super) fn of(command: &Command) -> Footprint {
         let mut footprint = Footprint::default();
@@ -45,6 +45,10 @@ impl Footprint {
             }
             Command::LeaseRenew(_)
             | Command::LeaseExpire(..)
+            | Command::LeaseBeginExpiry(..)
+            | Command::LeaseCheckpoint { .. }
+            | Command::TimeTick
+            | Command::CorrectTime(_)
             | Command::SetAlarm(..)
             | Command::OutOfSpace(..)
             | Command::ChangeAccess(_)
@@ -141,7 +145,7 @@ impl Footprint {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::api::request::{DeleteRange, Key, PutValue, RangeRequest};
+    use crate::model::request::{DeleteRange, Key, PutValue, RangeRequest};
 
     fn range(start: &'static str, end: &'static str) -> KeyRange {
         KeyRange::from_wire(Key::new(start).unwrap(), end.into())

@@ -1,7 +1,7 @@
 //! Expires a lease whose keys do not fit into memory at once, by deleting them in stages first.
 //!
 //! A stage is an ordinary transaction, so every release applies it alike. The lease stays due meanwhile, and expires
-//! after the last stage. Before the first stage the log marks the lease as expiring, so that neither a renewal nor a
+//! after the last stage. Before the first stage the WAL marks the lease as expiring, so that neither a renewal nor a
 //! restart nor an election gives it time again.
 
 use std::collections::BTreeMap;
@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use crate::api::error::Error;
-use crate::api::request::{AlarmKind, Compare, CompareResult, CompareTarget, DeleteRange, Key, KeyRange, Op, Txn};
-use crate::api::types::{LeaseId, Position};
-use crate::apply::State;
-use crate::apply::command::Command;
 use crate::engine::commit::planner::{Store, StoreState};
 use crate::engine::lease_clock::Due;
 use crate::engine::queue::Queued;
+use crate::model::error::Error;
+use crate::model::request::{AlarmKind, Compare, CompareResult, CompareTarget, DeleteRange, Key, KeyRange, Op, Txn};
+use crate::model::types::{LeaseId, Position};
+use crate::mvcc::apply::State;
+use crate::mvcc::apply::command::Command;
 
 /// The leases that expire in stages.
 #[derive(Debug, Default)]
@@ -49,9 +49,9 @@ impl StagedExpiries {
         self.0.get(&expiry.id).filter(|progress| progress.renewed_at == expiry.renewed_at)?.next.clone()
     }
 
-    /// The command for the next frame of this expiry: first `begin_expiry`, then one stage of deletions per frame. No
-    /// stage shares the first frame, because it would delete keys even if the lease was renewed just before. Errors:
-    /// `Io`.
+    /// The command for the next frame of this expiry: first `LeaseBeginExpiry`, then one stage of deletions per frame.
+    /// No stage shares the first frame, because it would delete keys even if the lease was renewed just before.
+    /// Errors: `Io`.
     pub(super) fn next_command(
         &mut self,
         store: &impl Store,
@@ -66,7 +66,7 @@ impl StagedExpiries {
             return Ok(None);
         }
         if !applied.leases.get(&expiry.id).is_some_and(|row| row.is_expiring) {
-            return unawaited(Command::begin_expiry(expiry.id, expiry.renewed_at)).map(Some);
+            return unawaited(Command::LeaseBeginExpiry(expiry.id, expiry.renewed_at)).map(Some);
         }
 
         let stage = store.stage(expiry.id, &start);

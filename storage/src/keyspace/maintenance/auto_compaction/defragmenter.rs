@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use compaction::{Proposal, Shrinking, Sizes};
 
-use crate::api::error::Error;
-use crate::api::reply::Shrunk;
 use crate::keyspace::Keyspace;
 use crate::keyspace::maintenance::auto_compaction::settings::{UpkeepEvent, UpkeepSettings};
 use crate::keyspace::pending::Pending;
 use crate::locks::lock;
+use crate::model::error::Error;
+use crate::model::reply::Shrunk;
 
 pub(super) struct Defragmenter {
     settings: UpkeepSettings,
@@ -27,7 +27,7 @@ impl Defragmenter {
     }
 
     pub(super) fn poll_once(&mut self, keyspace: &Keyspace) -> Option<UpkeepEvent> {
-        if let Some((shrunk, took)) = lock(&keyspace.inner.shared.unasked_defragmentation).take() {
+        if let Some((shrunk, took)) = lock(&keyspace.inner.shared.reports.unasked_defragmentation).take() {
             return Some(UpkeepEvent::DefragmentedEarly(shrunk, took));
         }
 
@@ -57,7 +57,7 @@ impl Defragmenter {
             }
             proposal => {
                 self.running = Some(keyspace.defragment());
-                Some(UpkeepEvent::Defragmenting(proposal, keyspace.status().base_bytes))
+                Some(UpkeepEvent::Defragmenting(proposal, keyspace.status().db_bytes))
             }
         }
     }
@@ -66,15 +66,15 @@ impl Defragmenter {
         let status = keyspace.status();
         // One segment stays, in whole pages.
         let segment_bytes = self.settings.segment_bytes.next_multiple_of(4096);
-        let log = status.size_bytes.saturating_sub(status.base_bytes).saturating_sub(segment_bytes);
+        let wal = status.size_bytes.saturating_sub(status.db_bytes).saturating_sub(segment_bytes);
         // A small deletion may free most of the file, but only after a flush. So it counts as log to release.
-        let flushed = keyspace.inner.shared.view().sources.base.applied().revision;
+        let flushed = keyspace.inner.shared.view().sources.db.applied().revision;
 
         Ok(Sizes {
-            file: status.base_bytes,
-            rewritten: status.base_bytes_if_rewritten,
-            free: keyspace.free_bytes()?,
-            log: log.max(u64::from(flushed < status.compacted)),
+            file: status.db_bytes,
+            rewritten: status.db_bytes_if_rewritten,
+            free: keyspace.maintenance().free_bytes()?,
+            log: wal.max(u64::from(flushed < status.compacted)),
             revision: status.revision.0,
         })
     }

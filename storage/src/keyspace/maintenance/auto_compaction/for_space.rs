@@ -5,12 +5,12 @@ use std::time::Duration;
 use compaction::SparedRevisions;
 use compaction::space::{Deficit, EarlyTarget, Remedy};
 
-use crate::api::error::Error;
-use crate::api::history::OldVersions;
-use crate::api::request::KeyRange;
-use crate::api::types::Revision;
 use crate::keyspace::Keyspace;
 use crate::keyspace::maintenance::auto_compaction::settings::{EarlyCompaction, UpkeepEvent, UpkeepSettings};
+use crate::model::error::Error;
+use crate::model::history::OldVersions;
+use crate::model::request::KeyRange;
+use crate::model::types::Revision;
 
 /// While puts stay refused, the pause after a count that found too little is so many times its duration.
 const REST_TIMES: u32 = 4;
@@ -51,7 +51,7 @@ impl SpaceCompactor {
         let Some(deficit) = deficit else {
             self.awaited_since = None;
             self.rests_until = Duration::ZERO;
-            keyspace.expect_compaction(true);
+            keyspace.maintenance().expect_compaction(true);
             return None;
         };
         let is_due =
@@ -65,7 +65,7 @@ impl SpaceCompactor {
             Err(Error::Stopped | Error::TooManyRequests { .. }) => None,
             Err(error) => {
                 self.rests_until = keyspace.pause_time() + RETRY;
-                keyspace.expect_compaction(false);
+                keyspace.maintenance().expect_compaction(false);
                 Some(UpkeepEvent::EarlyCompactionFailed(error))
             }
         }
@@ -81,7 +81,7 @@ impl SpaceCompactor {
             keyspace.expect_gain(gain);
             return Ok(None);
         }
-        keyspace.expect_compaction(true);
+        keyspace.maintenance().expect_compaction(true);
 
         let now = keyspace.pause_time();
         let waited = now.saturating_sub(*self.awaited_since.get_or_insert(now));
@@ -91,7 +91,7 @@ impl SpaceCompactor {
         let Some(revision) = target.choose(waited, oldest_read) else { return Ok(None) };
 
         let overtook_reader = oldest_read(status.compacted).is_some_and(|read| read < revision);
-        let space = keyspace.space_use();
+        let space = keyspace.maintenance().space_use();
         keyspace.compact_within(revision, self.settings.timeout)?;
         self.awaited_since = None;
         Ok(Some(UpkeepEvent::CompactedEarly { revision, current: status.revision, space, overtook_reader }))
@@ -125,14 +125,14 @@ impl Keyspace {
     /// Also returns those bytes.
     fn revision_freeing(&self, wanted: u64, from: Revision) -> Result<(Revision, u64), Error> {
         let shared = &self.inner.shared;
-        let upto = shared.view().sources.base.applied().revision;
+        let upto = shared.view().sources.db.applied().revision;
         let mut reached = from;
         let mut freed = 0;
 
         while freed < wanted && reached < upto && !shared.queue.is_ending() {
-            let base = shared.view().sources.base;
+            let db = shared.view().sources.db;
             let (next, bytes) =
-                base.revision_that_frees(wanted - freed, &KeyRange::all(), OldVersions::Deleted, reached, upto)?;
+                db.revision_that_frees(wanted - freed, &KeyRange::all(), OldVersions::Deleted, reached, upto)?;
             assert!(next > reached, "a step from revision {reached} ends at {next}");
             reached = next;
             freed += bytes;

@@ -13,36 +13,36 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::api::permit::ToTheEnd;
-use crate::api::request::{Op, Put, PutValue, Txn};
-use crate::api::types::{LeaseId, MemberId, RevisionPair, WriterId};
-use crate::apply::branches::Branches;
-use crate::apply::deferred_reads::Settled;
-use crate::apply::deletion_cost::{DeletionCost, DeletionCounter};
-use crate::apply::txn::{Effort, choose};
-use crate::apply::{Incoming, Reply, State};
-use crate::base::{Base, BaseReader, SmallTables};
+use crate::db::{Db, DbReader, SmallTables};
 use crate::engine::commit::value_spans::ValueLimits;
 use crate::engine::commit::{decode, deletions, kept_values};
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::queue::Call;
 use crate::engine::space::{Admission, Shortage};
 use crate::fs::{FileSystem, SimFs};
-use crate::log::StoredFrame;
-use crate::log::frame::FrameBuffer;
-use crate::read::Sources;
-use crate::read::range::RangeReader;
-use crate::recent::Part;
+use crate::memtable::Memtable;
+use crate::model::permit::ToTheEnd;
+use crate::model::request::{Op, Put, PutValue, Txn};
+use crate::model::types::{LeaseId, MemberId, RevisionPair, WriterId};
+use crate::mvcc::apply::branches::Branches;
+use crate::mvcc::apply::deferred_reads::Settled;
+use crate::mvcc::apply::deletion_cost::{DeletionCost, DeletionCounter};
+use crate::mvcc::apply::txn::{Effort, choose};
+use crate::mvcc::apply::{Incoming, Reply, State};
+use crate::mvcc::read::Sources;
+use crate::mvcc::read::range::RangeReader;
+use crate::wal::StoredFrame;
+use crate::wal::frame::FrameBuffer;
 use crate::{Key, PutLease, Revision};
 
-const LOG: LogId = LogId(1);
+const WAL: WalId = WalId(1);
 const BATCH_BYTES: usize = 1000;
 
-static EMPTY_BASE: LazyLock<(Base, Arc<BaseReader>)> = LazyLock::new(|| {
+static EMPTY_DB: LazyLock<(Db, Arc<DbReader>)> = LazyLock::new(|| {
     let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
-    let base = Base::create(&fs, Path::new("/base.redb"), 1 << 20).unwrap();
-    let snapshot = base.reader().unwrap();
-    (base, snapshot)
+    let db = Db::create(&fs, Path::new("/base.redb"), 1 << 20).unwrap();
+    let snapshot = db.reader().unwrap();
+    (db, snapshot)
 });
 
 struct TestStore {
@@ -141,10 +141,10 @@ struct Bench {
     /// The keys and revisions of the puts that have taken effect, in order.
     written: Vec<(Bytes, Revision)>,
     /// The names and outcomes of the range deletions and transactions, in order.
-    outcomes: Vec<(String, crate::apply::Outcome)>,
+    outcomes: Vec<(String, crate::mvcc::apply::Outcome)>,
     awaited: Awaited,
     timeout: Option<Duration>,
-    frozen: Option<Arc<Part>>,
+    frozen: Option<Arc<Memtable>>,
 }
 
 impl Bench {
@@ -152,7 +152,7 @@ impl Bench {
         let store = TestStore {
             status: StoreState { measurements_done: u64::MAX, ..StoreState::default() },
             state: State::new(SmallTables::default()),
-            sources: Sources::of_base(Arc::clone(&EMPTY_BASE.1)),
+            sources: Sources::of_db(Arc::clone(&EMPTY_DB.1)),
             lease_clock: LeaseClock::new(Arc::default()),
             space: u64::MAX / 2,
             without_space: Admission::Waits,
@@ -180,7 +180,7 @@ impl Bench {
     fn member(id: u64) -> Bench {
         let mut bench = Bench::single();
         bench.planner = planner(MemberId(id), 1, Duration::ZERO);
-        bench.store.status.peers = Some(PeerState { takes_several_frames: true, ..PeerState::default() });
+        bench.store.status.peers = Some(PeerState::default());
         bench
     }
 
@@ -270,14 +270,14 @@ impl Bench {
         let commands = || frame.commands.iter().map(|queued| &queued.command).chain(&expiries);
         self.store.record(|| format!("[{}]", commands().map(name).collect::<Vec<_>>().join(" ")));
 
-        let mut buffer = FrameBuffer::new(&self.planner.window.next_header(&self.store.state.applied, 0));
+        let mut buffer = FrameBuffer::new(&self.planner.in_flight.next_header(&self.store.state.applied, 0));
         ValueLimits::new(4 << 20).fill(&mut buffer, commands());
         frame.times.decided = self.store.status.now;
         if self.store.status.peers.is_some() {
-            return self.planner.window.add_proposal(frame, buffer);
+            return self.planner.in_flight.add_proposal(frame, buffer);
         }
 
-        self.planner.window.add(frame);
+        self.planner.in_flight.add(frame);
         self.apply(stamped(buffer));
     }
 
@@ -309,11 +309,11 @@ impl Bench {
 /// The planner of a member's `start`th process.
 fn planner(member: MemberId, start: u64, now: Duration) -> Planner {
     let writer = Writer { member, generation: start << 20, id: WriterId(start), number: 0 };
-    Planner::new(LOG, writer, QueueLimits { commands: 1000, bytes: 8 << 20 }, BATCH_BYTES, now)
+    Planner::new(WAL, writer, QueueLimits { commands: 1000, bytes: 8 << 20 }, BATCH_BYTES, now)
 }
 
 fn stamped(mut buffer: FrameBuffer) -> Bytes {
-    buffer.stamp(LOG, Position(0));
+    buffer.stamp(WAL, Position(0));
     buffer.into_bytes()
 }
 
@@ -340,8 +340,8 @@ fn name(command: &Command) -> String {
             Op::Put(put) => text(&put.key) + if branches.is_some() { "!" } else { "?" },
             _ => format!("stage{}", txn.success.len()),
         },
-        Command::LeaseExpire(LeaseId(0), _) => "time".into(),
-        Command::LeaseExpire(lease, mark) if mark.0 > u64::MAX / 2 => format!("mark{}", lease.0),
+        Command::TimeTick => "time".into(),
+        Command::LeaseBeginExpiry(lease, _) => format!("mark{}", lease.0),
         Command::LeaseExpire(lease, _) => format!("expire{}", lease.0),
         other => format!("{other:?}").split('(').next().unwrap().to_lowercase(),
     }

@@ -1,0 +1,144 @@
+//! Kept history, the versions that outlive a compaction: how much of it is kept, and where it has gaps.
+
+use std::time::Duration;
+
+pub use compaction::history::LossCause;
+pub(crate) use compaction::history::{KeptBytes, OldVersions};
+
+use crate::model::clusters::ClusterSkips;
+use crate::model::request::{Key, KeyRange};
+use crate::model::types::Revision;
+
+/// Which compacted versions a keyspace keeps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HistoryPolicy {
+    /// A version stays this long after it was replaced or deleted.
+    pub retention: Duration,
+    /// The bytes of kept history above which some of it is dropped. `None` means an eighth of the data limit. With
+    /// compressed values it means more, as long as current values and kept history fill at most three quarters of the
+    /// limit.
+    pub bytes_max: Option<u64>,
+    /// Keys with these prefixes have no kept history. `/registry/leases/`, `/registry/masterleases/` and
+    /// `/registry/events/` also stand for these folders of every other Kubernetes cluster in the keyspace.
+    pub skip: Vec<Key>,
+}
+
+impl HistoryPolicy {
+    /// Keeps the compacted versions of all keys for this long, within the default for `bytes_max`.
+    pub fn new(retention: Duration) -> HistoryPolicy {
+        HistoryPolicy { retention, bytes_max: None, skip: Vec::new() }
+    }
+}
+
+/// Keys whose kept history begins above the oldest retained revision. They are *excluded* (skipped or forgotten), or
+/// their oldest versions were *evicted* to free space.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HistoryGap {
+    /// The keys.
+    pub range: KeyRange,
+    /// The lowest revision at which they can be read.
+    pub begins: Revision,
+    pub(crate) kind: GapKind,
+}
+
+/// Why the keys of a gap lack their older versions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum GapKind {
+    /// The policy skips the keys, or a `Forget` has named them.
+    Excluded,
+    /// Kept history lacked space, and these keys took the most.
+    Evicted,
+    /// The same, but only replaced versions were evicted. A deleted key can still be restored.
+    EvictedExceptDeletions,
+}
+
+impl HistoryGap {
+    /// The gap of skipped or forgotten keys.
+    pub(crate) fn excluded(range: KeyRange, begins: Revision) -> HistoryGap {
+        HistoryGap { range, begins, kind: GapKind::Excluded }
+    }
+
+    /// The gap that an eviction of these versions leaves.
+    pub(crate) fn evicted(range: KeyRange, begins: Revision, versions: OldVersions) -> HistoryGap {
+        let kind = match versions {
+            OldVersions::Replaced => GapKind::EvictedExceptDeletions,
+            OldVersions::Deleted => GapKind::Evicted,
+        };
+        HistoryGap { range, begins, kind }
+    }
+
+    /// True if the keys lost their older versions because they took the most space.
+    pub fn is_evicted(&self) -> bool {
+        self.kind != GapKind::Excluded
+    }
+
+    /// True if the keys lost only replaced versions. Each deletion above the oldest retained revision is still there,
+    /// with its last version.
+    pub fn keeps_deletions(&self) -> bool {
+        self.kind == GapKind::EvictedExceptDeletions
+    }
+
+    /// The most valuable versions that the gap lacks.
+    pub(crate) fn lacks(&self) -> OldVersions {
+        match self.kind {
+            GapKind::EvictedExceptDeletions => OldVersions::Replaced,
+            GapKind::Excluded | GapKind::Evicted => OldVersions::Deleted,
+        }
+    }
+}
+
+/// The lowest readable revision of each key.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OldestRetained {
+    pub(crate) of_all_keys: Revision,
+    pub(crate) gaps: Vec<HistoryGap>,
+    pub(crate) clusters: ClusterSkips,
+}
+
+impl OldestRetained {
+    /// The same revision for all keys.
+    pub(crate) fn even(oldest_retained: Revision) -> OldestRetained {
+        OldestRetained { of_all_keys: oldest_retained, ..OldestRetained::default() }
+    }
+
+    /// The lowest readable revision of a key that is in none of `gaps`.
+    fn without_gaps(&self, key: &[u8]) -> Revision {
+        match self.clusters.folder_of(key) {
+            Some(_) => self.of_all_keys.max(self.clusters.begins),
+            None => self.of_all_keys,
+        }
+    }
+
+    /// The revision below which the key has no kept history at all.
+    pub(crate) fn of(&self, key: &[u8]) -> Revision {
+        let gaps = self.gaps.iter().filter(|gap| !gap.keeps_deletions() && gap.range.contains(key));
+        gaps.map(|gap| gap.begins).fold(self.without_gaps(key), Revision::max)
+    }
+
+    /// The revision from which on the key has all its versions.
+    pub(crate) fn complete_from(&self, key: &[u8]) -> Revision {
+        self.gaps
+            .iter()
+            .filter(|gap| gap.range.contains(key))
+            .map(|gap| gap.begins)
+            .fold(self.without_gaps(key), Revision::max)
+    }
+}
+
+/// Kept history that was dropped before its retention was over.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HistoryLoss {
+    /// The keys: one key, a prefix, or all.
+    pub range: KeyRange,
+    /// Their kept history is complete only from this revision on.
+    pub below: Revision,
+    /// The stored bytes that were dropped for their space; 0 for the other causes.
+    pub bytes: u64,
+    /// True if the last versions of deleted keys were dropped, and not only replaced versions.
+    pub has_deletions: bool,
+    /// Why.
+    pub cause: LossCause,
+}

@@ -1,0 +1,30 @@
+//! The contents of a snapshot, whatever its format.
+
+use crate::memtable::rows::Lease;
+use crate::model::access::Access;
+use crate::model::snapshot::{RaisedAlarm, SnapshotInfo};
+use crate::offline::import::ImportedLease;
+use crate::upgrade::snapshot::BlockContents;
+
+/// The part of a checked file that stays in memory.
+#[derive(Debug, Default)]
+pub(super) struct FileContents {
+    pub(super) info: SnapshotInfo,
+    /// The revisions that have a change in the file.
+    pub(super) revisions: u64,
+    pub(super) has_hash: bool,
+    pub(super) leases: Vec<ImportedLease>,
+    pub(super) alarms: Vec<RaisedAlarm>,
+    pub(super) access: Access,
+}
+
+impl From<BlockContents> for FileContents {
+    fn from(BlockContents { info, revisions, has_hash, leases, alarms }: BlockContents) -> FileContents {
+        let leases = leases.into_iter().map(imported).collect();
+        FileContents { info, revisions, has_hash, leases, alarms, access: Access::default() }
+    }
+}
+
+pub(super) fn imported(lease: Lease) -> ImportedLease {
+    ImportedLease { id: lease.id, ttl: lease.ttl, remaining: (lease.left_ms / 1000).clamp(0, lease.ttl) }
+}
