@@ -502,11 +502,11 @@ async fn the_advice_for_encrypted_objects_that_were_deleted_again_works() {
     while !complaint.contains("watching ") {
         assert_ne!(said.read_line(&mut complaint).unwrap(), 0, "{complaint}");
     }
-    write_all(&mut client, &[deleted("")]).await;
+    let end = write_all(&mut client, &[deleted("")]).await;
     said.read_to_string(&mut complaint).unwrap();
 
     let printed = String::from_utf8(undo.wait_with_output().unwrap().stdout).unwrap();
-    assert_eq!(follow_advice(&server, &printed), keys.map(|key| format!("/registry/{key} --to 3")));
+    assert_eq!(follow_advice(&server, &printed), keys.map(|key| format!("/registry/{key} --to 3 --until {end}")));
     for key in keys {
         assert!(stored(&mut client, key).await.is_some(), "{key}");
     }

@@ -45,7 +45,7 @@ async fn a_batch_that_the_limit_cuts_is_undone_whole() {
     write(&mut client, &["/c=1"]).await;
     let told = server.run("history --prefix / --limit 2").unwrap();
     assert!(!told.contains("/a ") && told.contains("and 1 more in this batch"), "{told}");
-    assert_eq!(follow_advice(&server, &told), ["2..3 --prefix /"]);
+    assert_eq!(follow_advice(&server, &told), ["2..2 --prefix /", "3..3 --prefix /"]);
 }
 
 #[tokio::test]

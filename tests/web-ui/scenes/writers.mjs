@@ -38,9 +38,9 @@ scene("the undo of a deleted prefix keeps what a colleague and an application wr
 });
 
 scene("a long plan has every deletion, and the list tells what happened", CHANGES, async () => {
-  await server.putAll(settings(600));
-  await button("Undo: created /cfg/k1000 and 599 more").click();
-  await sees("#plan", /^This restores 0, overwrites 0, deletes 600\..*delete +\/cfg\/k1599/);
+  await server.putAll(settings(1000));
+  await button("Undo: created /cfg/k1000 and 999 more").click();
+  await sees("#plan", /^This restores 0, overwrites 0, deletes 1000\..*delete +\/cfg\/k1999/);
   await button("Cancel").click();
 
   await server.put("/flag", "on");
