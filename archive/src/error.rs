@@ -3,11 +3,13 @@
 use std::{fmt, io};
 
 /// Why a backup was not written or read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ArchiveError {
     /// The bucket did not answer, or refused. A later attempt may succeed.
+    #[error("{0}")]
     Bucket(String),
     /// An object is corrupt: it is missing, truncated or changed.
+    #[error("{object} is damaged: {why}")]
     Damaged {
         /// The object, with its revisions.
         object: String,
@@ -15,12 +17,16 @@ pub enum ArchiveError {
         why: String,
     },
     /// None of the identities opens this object.
+    #[error("{0} is encrypted, and no identity that was given opens it")]
     WrongIdentity(String),
     /// The settings or the request are invalid, or cannot be satisfied.
+    #[error("{0}")]
     Refused(String),
     /// The keyspace or a local file failed.
-    Storage(storage::Error),
+    #[error(transparent)]
+    Storage(#[from] storage::Error),
     /// The caller has ended the work.
+    #[error("cancelled")]
     Cancelled,
 }
 
@@ -51,27 +57,5 @@ impl ArchiveError {
     /// True if another object may stand in for the one that failed.
     pub(crate) fn concerns_one_object(&self) -> bool {
         matches!(self, ArchiveError::Damaged { .. } | ArchiveError::WrongIdentity(_))
-    }
-}
-
-impl fmt::Display for ArchiveError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ArchiveError::Bucket(line) | ArchiveError::Refused(line) => f.write_str(line),
-            ArchiveError::Damaged { object, why } => write!(f, "{object} is damaged: {why}"),
-            ArchiveError::WrongIdentity(object) => {
-                write!(f, "{object} is encrypted, and no identity that was given opens it")
-            }
-            ArchiveError::Storage(error) => error.fmt(f),
-            ArchiveError::Cancelled => f.write_str("cancelled"),
-        }
-    }
-}
-
-impl std::error::Error for ArchiveError {}
-
-impl From<storage::Error> for ArchiveError {
-    fn from(error: storage::Error) -> ArchiveError {
-        ArchiveError::Storage(error)
     }
 }

@@ -53,7 +53,6 @@ mod ownership;
 mod reading;
 #[cfg(all(test, feature = "backup"))]
 mod tests;
-mod typed_file;
 mod writing;
 
 pub use bucket::{Bucket, BucketSettings, ClaimLog, Retention, TimelinePart};
@@ -71,7 +70,6 @@ pub use reading::check::{CheckReport, TimelineCheck, check_timeline};
 pub use reading::choice::{Moment, RestoreRequest};
 pub use reading::download::{Download, Progress, Reader, RestorePlan};
 pub use reading::import::RestoreReport;
-pub use typed_file::{TypedFile, TypedFileError};
 pub use writing::cutter::{IncrementalCutter, Round};
 pub use writing::full_snapshot::FullSnapshotUpload;
 pub use writing::losses::{Loss, LossWatch};

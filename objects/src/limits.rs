@@ -104,7 +104,7 @@ impl BytesSummary {
     }
 
     pub(crate) fn text(self) -> String {
-        let hash: String = self.hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
+        let hash = hex::encode(self.hash.finalize());
         format!("{} bytes, sha256 {hash}", self.len)
     }
 }

@@ -70,17 +70,30 @@ async fn the_commands_that_write_a_snapshot_show_their_progress() {
     let mut server = Server::start(&[]).await;
     put_mebibytes(&server, 12).await;
     let file = server.scratch().join("snapshot.db");
-    let saved = server.client_command("snapshot save").arg(&file).run();
+    let saved = terminal_output(server.client_command("snapshot save").arg(&file));
     server.kill();
-    let exported = sternpost("export etcd").arg(&file).arg("--data-dir").arg(server.data()).run();
-    let handed_back = sternpost("hand-back --snapshot").arg(&file).arg("--data-dir").arg(server.data()).run();
+    let exported = terminal_output(sternpost("export etcd").arg(&file).arg("--data-dir").arg(server.data()));
+    let handed_back =
+        terminal_output(sternpost("hand-back --snapshot").arg(&file).arg("--data-dir").arg(server.data()));
 
-    for ended in [saved, exported, handed_back] {
-        let lines: Vec<&str> = ended.stderr.lines().filter(|line| !line.starts_with("sternpost: ")).collect();
-        let [first, .., last] = lines[..] else { panic!("{ended:?}") };
-        assert!(first.starts_with("wrote ") && first.ends_with(" KiB") && last == "verifying the file", "{ended:?}");
-        assert_eq!(ended.printed().lines().count(), 1);
+    for shown in [saved, exported, handed_back] {
+        assert!(shown.contains("wrote ") && shown.contains("MiB; verifying the file"), "{shown:?}");
     }
+}
+
+/// What a command that succeeds writes to stderr, if that is a terminal.
+fn terminal_output(command: &mut std::process::Command) -> String {
+    use std::io::Read;
+    use std::process::Stdio;
+
+    let terminal = nix::pty::openpty(None, None).unwrap();
+    let mut child = command.env("TERM", "xterm").stdout(Stdio::null()).stderr(terminal.slave).spawn().unwrap();
+    // Closes this process's end, so that the read ends with the child. Linux reports that end as an error.
+    command.stderr(Stdio::null());
+    let mut shown = Vec::new();
+    drop(std::fs::File::from(terminal.master).read_to_end(&mut shown));
+    assert!(child.wait().unwrap().success());
+    String::from_utf8(shown).unwrap()
 }
 
 /// Runs a printed command in a shell, with this build as `sternpost`.

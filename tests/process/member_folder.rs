@@ -214,7 +214,7 @@ async fn a_hand_back_names_the_space_that_it_lacks() {
     server.kill();
 
     volume.fill();
-    sternpost("hand-back --data-dir").arg(server.data()).run().check(1, "it needs 3 MiB");
+    sternpost("hand-back --data-dir").arg(server.data()).run().check(1, "MiB, because etcd does not compress");
     assert_eq!(names(&server.data()), ["member"]);
 
     volume.remove_filler();

@@ -26,7 +26,7 @@ impl CaFile {
 
     /// Refuses a corrupt file that may have lost one of the CAs `in_use`, because the file may be half written.
     fn read_in_place_of(file: &Path, in_use: &[CertificateDer<'_>]) -> Result<CaFile, String> {
-        let pem = crate::TypedFile::read(file).and_then(|typed| typed.pem());
+        let pem = text::TypedFile::read(file).and_then(|typed| typed.pem());
         let pem = pem.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
         let blocks = PemBlocks::parse(&pem);
         let found = blocks.certificates();

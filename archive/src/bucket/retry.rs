@@ -1,6 +1,5 @@
 //! Retries the calls of a reader while the bucket is unavailable, and resumes broken downloads and listings.
 
-use std::fmt;
 use std::io::{self, Read};
 use std::ops::ControlFlow;
 use std::thread;
@@ -15,18 +14,14 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 pub(super) const PAUSES_MAX: Duration = Duration::from_secs(180);
 
 /// Why one call to the bucket has failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
     /// The bucket is overloaded, or a connection broke. The same call may succeed soon.
     #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a client fails so"))]
+    #[error("{0}")]
     Unavailable(String),
-    Final(ArchiveError),
-}
-
-impl From<ArchiveError> for CallError {
-    fn from(error: ArchiveError) -> CallError {
-        CallError::Final(error)
-    }
+    #[error(transparent)]
+    Final(#[from] ArchiveError),
 }
 
 impl From<CallError> for ArchiveError {
@@ -37,17 +32,6 @@ impl From<CallError> for ArchiveError {
         }
     }
 }
-
-impl fmt::Display for CallError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            CallError::Unavailable(line) => f.write_str(line),
-            CallError::Final(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for CallError {}
 
 /// The pauses between the attempts at one call.
 pub(super) fn pauses() -> impl Iterator<Item = Duration> {

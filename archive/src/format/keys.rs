@@ -10,9 +10,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use age::{DecryptError, Decryptor, Encryptor, pq, x25519};
+use text::TypedFile;
 
 use crate::error::ArchiveError;
-use crate::typed_file::TypedFile;
 
 /// The limits of a file of keys, and of the header that its keys make. age reads a header without a limit.
 const RECIPIENTS_MAX: usize = 32;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cluster::{MemberChange, MemberRow, MemberTable, Publication};
 use rpc_members::Node;
 use rpc_net::edge::ReachedAddress;
+use rpc_net::edge::member_url::MemberUrl;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::cluster_server::Cluster;
 use rpc_wire::status;
@@ -64,20 +65,12 @@ impl ClusterService {
 }
 
 fn checked_urls(urls: &[String]) -> Result<Vec<String>, Status> {
-    if urls.is_empty() || !urls.iter().all(|url| is_peer_url(url)) {
+    if urls.is_empty() || !urls.iter().all(|url| MemberUrl::is_for_peers(url)) {
         return Err(status::bad_peer_urls());
     }
     let mut urls: Vec<_> = urls.iter().map(|url| url.trim().to_owned()).collect();
     urls.sort();
     Ok(urls)
-}
-
-pub fn is_peer_url(url: &str) -> bool {
-    match url.trim().split_once("://") {
-        Some(("unix" | "unixs", _)) => true,
-        Some(("http" | "https", rest)) => rest.parse::<http::uri::Authority>().is_ok_and(|rest| rest.port().is_some()),
-        _ => false,
-    }
 }
 
 #[tonic::async_trait]

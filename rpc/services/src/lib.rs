@@ -43,7 +43,7 @@ mod wire_tests;
 
 pub use auth::AuthService;
 pub use backup::BackupService;
-pub use cluster::{ClusterService, is_peer_url};
+pub use cluster::ClusterService;
 pub use context::Context;
 pub use health::HealthHandle;
 pub use history::HistoryService;

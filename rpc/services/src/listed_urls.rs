@@ -1,8 +1,9 @@
 //! Replaces an unspecified address in a member's URL by one that the asking client can reach.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 
 use http::uri::Authority;
+use rpc_net::edge::member_url::MemberUrl;
 use rpc_net::edge::{ReachedAddress, host_name};
 
 /// The way by which a client has come to this server.
@@ -45,7 +46,7 @@ impl ClientRoute {
         let port = dialled.port_u16().unwrap_or(local.port());
         // A client on a member's own host reaches whatever that member does.
         let is_apart = |url: &String| {
-            let peer_ip = url.split_once("://").and_then(|(_, rest)| host_name(rest).parse::<IpAddr>().ok());
+            let peer_ip = MemberUrl::parse(url).and_then(|url| host_name(url.address).parse::<IpAddr>().ok());
             peer_ip.is_some_and(|ip| ip != local_ip && (ip.is_loopback() || !local_ip.is_loopback()))
         };
         let is_outside = is_other_host || own.iter().all(is_apart) || port != local.port();
@@ -73,14 +74,14 @@ fn bracketed(ip: IpAddr) -> String {
 }
 
 fn authority_in(url: &str) -> Option<Authority> {
-    url.split_once("://")?.1.parse().ok()
+    MemberUrl::parse(url)?.authority()
 }
 
 /// The scheme and the port, if the URL has an unspecified address.
 fn unspecified(url: &str) -> Option<(&str, u16)> {
-    let (scheme, rest) = url.split_once("://")?;
-    let address: SocketAddr = rest.parse().ok()?;
-    address.ip().is_unspecified().then_some((scheme, address.port()))
+    let url = MemberUrl::parse(url)?;
+    let address = url.socket_address()?;
+    address.ip().is_unspecified().then_some((url.scheme, address.port()))
 }
 
 #[cfg(test)]

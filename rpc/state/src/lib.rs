@@ -1,7 +1,7 @@
 //! The state that the parts of one server share: its metrics, the state of its backup, and a sample of its requests.
 //!
 //! Services, background tasks and members update this state, and the metrics page, `top` and the web UI read it. None
-//! of it is in the keyspace or replicated by Raft. The commands use this crate too, above all `units` and `registry`.
+//! of it is in the keyspace or replicated by Raft. The commands use this crate too, above all `registry`.
 //!
 //! A module imports only from those below it in this list.
 //!
@@ -11,7 +11,6 @@
 //! - `backup`: the settings and the state of the backup in a bucket.
 //! - `traffic`: a sample of the requests, and the open watches, by key and client.
 //! - `registry`: the parts of keys, above all of those that Kubernetes writes.
-//! - `units`: the grammar of numbers, durations and sizes.
 
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 
@@ -21,4 +20,3 @@ pub mod metrics;
 pub mod registry;
 pub mod state;
 pub mod traffic;
-pub mod units;

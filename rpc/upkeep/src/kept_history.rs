@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use rpc_state::units::size;
 use storage::{Revision, SpaceUse};
+use text::size;
 use tracing::info;
 
 /// Kept history is counted after the flush and the sweep that follow a compaction. They have this long.
@@ -35,7 +35,7 @@ impl KeptHistoryNotice {
     /// Logs the line if it is due.
     pub(crate) fn log_if_due(&mut self, compacted: Revision, space: &SpaceUse, now: Instant) {
         if self.is_due(compacted, space, now) {
-            let [kept, used] = [space.history_bytes, space.used_bytes].map(|bytes| size::text(bytes as f64));
+            let [kept, used] = [space.history_bytes, space.used_bytes].map(|bytes| size::text(bytes));
             info!(
                 "kept history takes {kept} of the {used} in use, and no defragmentation frees it: it stays \
                  for --history-retention={}, unless puts need the space; `sternpost forget --prefix PREFIX` erases it now",

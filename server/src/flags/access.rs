@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::ArgMatches;
 use rpc_auth::{JwtKeys, Passwords, TokenSettings};
 use rpc_net::edge::WebSettings;
-use rpc_state::units::duration;
+use text::duration;
 
 use super::obstacles::Obstacles;
 use super::settings::{count, text};
@@ -41,7 +41,7 @@ fn jwt<'a>(parts: impl Iterator<Item = &'a str>, warnings: &mut Vec<String>) -> 
     let read = |path: &str| {
         // Every byte of an HMAC secret counts, as in etcd.
         let is_secret = method.starts_with("HS");
-        let file = archive::TypedFile::read(path.as_ref());
+        let file = text::TypedFile::read(path.as_ref());
         let bytes = file.and_then(|file| if is_secret { Ok(file.into_bytes()) } else { file.pem() });
         bytes.map_err(|error| format!("cannot read {path}: {error}"))
     };

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, ValueParser};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use rpc_state::units::{duration, number, size};
 use storage::shell::quoted;
+use text::{duration, number, size};
 use tools_cli::Stop;
 
 use super::help;

@@ -2,8 +2,7 @@
 //!
 //! The exception is a member list that names other servers: it begins no single node.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +10,11 @@ use std::time::Duration;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use rpc_members::{MemberSettings, NodeFlags, PeerTrust};
+use rpc_net::edge::member_url::{
+    InitialCluster, InitialClusterError, MemberUrl, parse_initial_cluster, read_initial_cluster,
+};
 use rpc_net::edge::{Allowed, ClientCertificates, Endpoint, Limits, Serves, TlsSettings, peer_urls};
-use rpc_services::is_peer_url;
-use rpc_state::units::duration;
+use text::duration;
 
 use super::obstacles::Obstacles;
 use super::settings::{count, text};
@@ -47,13 +48,13 @@ pub(super) fn node_flags(matches: &ArgMatches, data_dir: &Path, limits: Limits) 
 }
 
 pub(super) fn needs_others(matches: &ArgMatches) -> bool {
-    initial_cluster(matches).len() > 1 || is_given(matches, "rejoin")
+    initial_cluster(matches).0.len() > 1 || is_given(matches, "rejoin")
 }
 
 /// The refusal of a list that names members, but not this one.
 fn unlisted(matches: &ArgMatches) -> Option<String> {
     let name = text(matches, "name");
-    let listed = initial_cluster(matches);
+    let (listed, _) = initial_cluster(matches);
     let entries = list(matches, "initial-cluster").join(",");
     (!listed.is_empty() && !listed.contains_key(name) && entries != DEFAULT_CLUSTER).then(|| {
         format!(
@@ -74,8 +75,8 @@ fn stray_peers(matches: &ArgMatches, advertised: &[String]) -> Option<String> {
         return None;
     }
 
-    let listed = initial_cluster(matches);
-    let is_entry = |entry: &&str| entry.split_once('=').is_some_and(|(_, url)| is_peer_url(url));
+    let (listed, _) = initial_cluster(matches);
+    let is_entry = |entry: &&str| entry.split_once('=').is_some_and(|(_, url)| MemberUrl::is_for_peers(url));
     let cause = if listed.len() > 1 {
         if matches.get_one("replicated") != Some(&false) {
             return None;
@@ -98,13 +99,8 @@ fn stray_peers(matches: &ArgMatches, advertised: &[String]) -> Option<String> {
     Some(format!("--initial-cluster={} names several peers, but {cause}", whole.escape_debug()))
 }
 
-fn initial_cluster(matches: &ArgMatches) -> BTreeMap<String, Vec<String>> {
-    let mut members: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (name, url) in list(matches, "initial-cluster").into_iter().filter_map(|pair| pair.split_once('=')) {
-        members.entry(name.trim().to_owned()).or_default().push(url.trim().to_owned());
-    }
-    members.values_mut().for_each(|urls| urls.sort());
-    members
+fn initial_cluster(matches: &ArgMatches) -> (InitialCluster, Vec<InitialClusterError>) {
+    read_initial_cluster(&list(matches, "initial-cluster").join(","))
 }
 
 /// The obstacles count only for a member.
@@ -112,16 +108,14 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits, obstacles: &mut 
     let name = text(matches, "name").to_owned();
     let mut peer_urls = url::advertised(text(matches, "initial-advertise-peer-urls")).unwrap_or_default();
     peer_urls.sort();
-    let mut initial_cluster = initial_cluster(matches);
-    let mut seen = BTreeSet::new();
-    if let Some(pair) = list(matches, "initial-cluster").into_iter().find(|pair| !pair.contains('=')) {
-        obstacles.refuse(format!("--initial-cluster: {pair:?} is not NAME=URL"));
-    }
+    let (mut initial_cluster, mut faults) = initial_cluster(matches);
     if initial_cluster.is_empty() {
         initial_cluster.insert(name.clone(), peer_urls.clone());
+        let own: Vec<String> = peer_urls.iter().map(|url| format!("={url}")).collect();
+        faults.extend(parse_initial_cluster(&own.join(",")).err());
     }
-    if let Some(url) = initial_cluster.values().flatten().find(|url| !is_peer_url(url) || !seen.insert(*url)) {
-        obstacles.refuse(format!("--initial-cluster: {url:?} comes twice, or is no URL such as https://10.0.0.1:2380"));
+    for fault in faults {
+        obstacles.refuse(format!("--initial-cluster: {fault}"));
     }
     let listen = obstacles.record(url::listen(text(matches, "listen-peer-urls"), Serves::Http));
     let tls = listen.as_ref().and_then(|listen| listener_tls(matches, data_dir, listen, &peer_urls, obstacles));
@@ -161,7 +155,7 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits, obstacles: &mut 
         election,
         avoids_leadership: is_given(matches, "avoid-leadership"),
         checkpoints_leases: is_given(matches, "enable-lease-checkpoint")
-            || has_authenticator(matches, "LeaseCheckpoint"),
+            || has_feature_gate(matches, "LeaseCheckpoint"),
         sizes_log_by_volume: !matches.contains_id("recent-bytes"),
         compare_interval: compare_interval.filter(|interval| !interval.is_zero()),
     }
@@ -169,17 +163,17 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits, obstacles: &mut 
 
 /// The first advertised address; one of loopback only if there is no other.
 fn source_address(matches: &ArgMatches) -> Option<IpAddr> {
-    if !is_given(matches, "set-member-localaddr") && !has_authenticator(matches, "SetMemberLocalAddr") {
+    if !is_given(matches, "set-member-localaddr") && !has_feature_gate(matches, "SetMemberLocalAddr") {
         return None;
     }
 
     let urls = list(matches, "initial-advertise-peer-urls");
-    let addresses = urls.iter().filter_map(|url| url.split_once("://")?.1.parse::<SocketAddr>().ok());
+    let addresses = urls.iter().filter_map(|url| MemberUrl::parse(url)?.socket_address());
     addresses.map(|address| address.ip()).filter(|ip| !ip.is_unspecified()).min_by_key(IpAddr::is_loopback)
 }
 
 /// etcd 3.6 has feature gates in place of some flags.
-fn has_authenticator(matches: &ArgMatches, gate: &str) -> bool {
+fn has_feature_gate(matches: &ArgMatches, gate: &str) -> bool {
     let gates = matches.get_one::<String>("feature-gates").into_iter().flat_map(|gates| gates.split(','));
     let mut values = gates.filter_map(|gate| gate.split_once('=')).filter(|(name, _)| name.trim() == gate);
     values.next_back().is_some_and(|(_, value)| super::grammar::switch(value.trim()) == Ok(true))

@@ -146,7 +146,7 @@ fn version() -> String {
 }
 
 fn read_file(path: &str, warnings: &mut Vec<String>, obstacles: &mut Obstacles) -> Result<Given, Stop> {
-    let text = archive::TypedFile::read(path.as_ref())
+    let text = text::TypedFile::read(path.as_ref())
         .and_then(|file| file.text())
         .map_err(|error| Stop::refused(format_args!("cannot read the configuration file {path}: {error}")))?;
     let in_file = |line: &String| format!("configuration file {path}: {line}");

@@ -1,7 +1,7 @@
 //! The variables for the password of `root`. They have no flag, because every user of a machine can read a command line.
 
-use archive::TypedFile;
 use rpc_auth::RootPassword;
+use text::TypedFile;
 
 use super::unknown_key::{typing_errors, variable_refusal};
 

@@ -311,7 +311,7 @@ fn retention(matches: &ArgMatches, warnings: &mut Vec<String>) -> Result<Policy,
         return Ok(if mode == "revision" { Policy::Revisions(number.into()) } else { Policy::Age(hours) });
     }
 
-    let period = rpc_state::units::duration::parse(keep).map_err(|_| refused())?;
+    let period = text::duration::parse(keep).map_err(|_| refused())?;
     if period.is_zero() {
         return Ok(Policy::KeepAll);
     }

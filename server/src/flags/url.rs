@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use rpc_net::edge::{Address, Endpoint, Serves};
+use rpc_net::edge::member_url::MemberUrl;
+use rpc_net::edge::{Address, Endpoint, Serves, host_name};
 
 /// Reads a comma-separated list of URLs to listen on; a repeated one counts once.
 pub(super) fn listen(list: &str, serves: Serves) -> Result<Vec<Endpoint>, String> {
@@ -33,13 +34,9 @@ pub(super) fn check_apart(endpoints: &[Endpoint]) -> Result<(), String> {
 
 /// The host of an advertised URL, without the brackets of an IPv6 address.
 pub(super) fn host(url: &str) -> Option<String> {
-    let (scheme, rest) = url.split_once("://")?;
-    let authority = rest.split('/').next()?;
-    let host = match authority.strip_prefix('[') {
-        Some(literal) => literal.split(']').next()?,
-        None => authority.split(':').next()?,
-    };
-    (scheme.starts_with("http") && !host.is_empty()).then(|| host.to_owned())
+    let url = MemberUrl::parse(url)?;
+    let host = host_name(url.address.split('/').next()?);
+    (!url.is_unix() && !host.is_empty()).then(|| host.to_owned())
 }
 
 /// Reads a comma-separated list of advertised URLs.
@@ -54,8 +51,7 @@ fn parts(list: &str) -> impl Iterator<Item = &str> {
 }
 
 fn advertised_one(url: &str) -> Option<String> {
-    let (scheme, rest) = url.split_once("://")?;
-    (matches!(scheme, "http" | "https" | "unix" | "unixs") && !rest.is_empty()).then(|| url.to_owned())
+    (!MemberUrl::parse(url)?.address.is_empty()).then(|| url.to_owned())
 }
 
 /// An address, and whether connections to it begin with a TLS handshake.

@@ -3,7 +3,8 @@
 use std::fmt;
 
 /// Why a test server did not start. The text names the cause.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the test server did not start: {reason}")]
 pub struct ServerError {
     reason: String,
 }
@@ -13,11 +14,3 @@ impl ServerError {
         ServerError { reason: reason.to_string() }
     }
 }
-
-impl fmt::Display for ServerError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the test server did not start: {}", self.reason)
-    }
-}
-
-impl std::error::Error for ServerError {}

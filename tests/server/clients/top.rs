@@ -97,10 +97,10 @@ async fn sizes_are_summed_by_resource_namespace_and_prefix_from_memory_and_file(
     client.delete("/app/gone/x", None).await.unwrap();
     let table = TopOutput::of(&server, "--sort bytes");
     let by_resource = [
-        "widgets.example.com=1,400 B,0",
+        "widgets.example.com=1,400 B,0 B",
         "pods=2,320 B,210 B",
-        "nodes=1,50 B,0",
-        "/app/users/=1,30 B,0",
+        "nodes=1,50 B,0 B",
+        "/app/users/=1,30 B,0 B",
         "/app/gone/=0,0,31 B",
         "(total)=5,800 B,241 B",
     ];
@@ -110,9 +110,9 @@ async fn sizes_are_summed_by_resource_namespace_and_prefix_from_memory_and_file(
     let sizes = |flags| TopOutput::of(&server, flags).sizes();
     assert_eq!(
         sizes("--by namespace --sort bytes --limit 2"),
-        ["shop=2,520 B,210 B", "blog=1,200 B,0", "(total, with 2 more)=5,800 B,241 B"]
+        ["shop=2,520 B,210 B", "blog=1,200 B,0 B", "(total, with 2 more)=5,800 B,241 B"]
     );
-    assert_eq!(sizes("-n blog"), ["pods=1,200 B,0", "(total)=1,200 B,0"]);
+    assert_eq!(sizes("-n blog"), ["pods=1,200 B,0 B", "(total)=1,200 B,0 B"]);
     assert_eq!(sizes("--by prefix --prefix /registry/pods/ --sort old")[0], "/registry/pods/shop/=1,120 B,210 B");
     assert_eq!(sizes("--etcd-prefix /other --depth 1 --sort keys")[0], "/registry/=4,770 B,210 B");
     let json = server.run("top --once -n blog -o json").unwrap();

@@ -11,7 +11,7 @@ use std::time::Instant;
 use clap::Args;
 use cluster::{MemberRow, MemberTable, Publication, RaftStore, StoppedLog};
 use rpc_members::{MarkerFile, StoredRow};
-use rpc_services::is_peer_url;
+use rpc_net::edge::member_url::MemberUrl;
 use storage::dir::{Entry, HandBack, free_name};
 use storage::fs::{FileSystem, RealFs};
 use storage::shell::quoted_path;
@@ -139,7 +139,7 @@ fn single_row(args: &HandBackArgs, source: &Path) -> Result<MemberRow, CommandEr
         None => stored.peer_urls,
     };
 
-    if let Some(url) = peer_urls.iter().find(|url| !is_peer_url(url)) {
+    if let Some(url) = peer_urls.iter().find(|url| !MemberUrl::is_for_peers(url)) {
         return Err(format!("--initial-advertise-peer-urls: {url:?} is no URL such as https://10.0.0.1:2380").into());
     }
     let published = Some(Publication { name, ..Publication::default() });
@@ -214,10 +214,10 @@ fn check_space(target: &Path, file_bytes: u64) -> Result<(), Error> {
         Some(volume) if volume.free < needed => Err(Error::Io {
             doing: "writing etcd's folder".to_owned(),
             reason: format!(
-                "it needs {} MiB, because etcd does not compress, and the volume has {} MiB free; enlarge it, or write \
+                "it needs {}, because etcd does not compress, and the volume has {} free; enlarge it, or write \
                  to another one with `sternpost export etcd`",
-                needed.div_ceil(1 << 20),
-                volume.free >> 20
+                text::size::text(needed),
+                text::size::text(volume.free)
             ),
         }),
         _ => Ok(()),

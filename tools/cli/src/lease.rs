@@ -5,9 +5,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use rpc_state::units::duration;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::status;
+use text::duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::Status;
 

@@ -4,7 +4,7 @@ use std::net::Ipv6Addr;
 
 use clap::{Args, Subcommand};
 use objects::escaped_line;
-use rpc_services::is_peer_url;
+use rpc_net::edge::member_url::MemberUrl;
 use rpc_wire::pb::etcdserverpb as pb;
 
 use crate::arguments::PlainOutput;
@@ -87,13 +87,13 @@ struct BadPeerUrl;
 /// etcd leaves this check to its clients: after an update to a malformed URL, its other members crash at every start.
 fn parse_peer_url(text: &str) -> Result<String, BadPeerUrl> {
     let url = text.trim();
-    let is_sound = match url.split_once("://") {
-        Some(("unix" | "unixs", path)) if path.starts_with('/') => is_plain(path, "/:@+"),
-        Some(("unix" | "unixs", path)) if !path.contains(':') => is_plain(path, "/"),
-        Some((_, address)) => is_host_and_port(address),
+    let is_sound = match MemberUrl::parse(url) {
+        Some(MemberUrl { scheme: "unix" | "unixs", address: path }) if path.starts_with('/') => is_plain(path, "/:@+"),
+        Some(MemberUrl { scheme: "unix" | "unixs", address: path }) if !path.contains(':') => is_plain(path, "/"),
+        Some(MemberUrl { address, .. }) => is_host_and_port(address),
         None => false,
     };
-    if is_sound && is_peer_url(url) { Ok(url.to_owned()) } else { Err(BadPeerUrl) }
+    if is_sound && MemberUrl::is_for_peers(url) { Ok(url.to_owned()) } else { Err(BadPeerUrl) }
 }
 
 fn is_host_and_port(address: &str) -> bool {

@@ -2,12 +2,11 @@
 //!
 //! A command has `MemberFlags`, calls `member_entry` before it writes anything, and calls `finish` after its import.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use clap::Args;
 use rpc_members::MemberEntry;
-use rpc_services::is_peer_url;
+use rpc_net::edge::member_url::parse_initial_cluster;
 use storage::fs::RealFs;
 use storage::{Environment, Options};
 
@@ -35,7 +34,8 @@ pub(super) struct MemberFlags {
 impl MemberFlags {
     /// The member that the flags describe; `None` for a single node.
     pub(super) fn member_entry(&self) -> Result<Option<MemberEntry>, CommandError> {
-        let initial_members = initial_members(self.initial_cluster.as_deref().unwrap_or_default())?;
+        let initial_members = parse_initial_cluster(self.initial_cluster.as_deref().unwrap_or_default())
+            .map_err(|why| format!("--initial-cluster: {why}"))?;
         if initial_members.is_empty() {
             return Ok(None);
         }
@@ -69,24 +69,6 @@ pub(super) fn finish(member: &MemberEntry, dir: &Path, raise: &Raise) -> Result<
         Ok((cluster, id)) => Ok(format!(" cluster={cluster:x} member={:x}", id.0)),
         Err(error) => Err(format!("{error}; remove {}, and run the command again", dir.display()).into()),
     }
-}
-
-/// The sorted peer URLs of each name.
-fn initial_members(list: &str) -> Result<BTreeMap<String, Vec<String>>, CommandError> {
-    let mut initial_members: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    let mut seen = BTreeSet::new();
-    for pair in items(list) {
-        let (name, url) = pair.split_once('=').ok_or_else(|| format!("--initial-cluster: {pair:?} is not NAME=URL"))?;
-        let url = url.trim();
-        if !is_peer_url(url) || !seen.insert(url) {
-            return Err(
-                format!("--initial-cluster: {url:?} comes twice, or is no URL such as https://10.0.0.1:2380").into()
-            );
-        }
-        initial_members.entry(name.trim().to_owned()).or_default().push(url.to_owned());
-    }
-    initial_members.values_mut().for_each(|urls| urls.sort());
-    Ok(initial_members)
 }
 
 fn items(list: &str) -> impl Iterator<Item = &str> {

@@ -1,65 +1,45 @@
-//! The progress line of a long command, on stderr.
+//! The progress line of a long command, which appears on stderr if that is a terminal.
 
-use std::io::{IsTerminal, Write, stderr};
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
-/// The items between two updates of a terminal's line, and between two lines of a file.
-const TERMINAL_ITEMS: usize = 500;
-const FILE_ITEMS: usize = 10_000;
-
-/// Counts the keys or rows of one phase.
-pub(super) struct ProgressLine {
-    verb: &'static str,
-    noun: &'static str,
-    is_terminal: bool,
-    shown: usize,
-}
+/// Counts the keys or rows of one phase. The line disappears when it is dropped.
+pub(super) struct ProgressLine(ProgressBar);
 
 impl ProgressLine {
-    pub(super) fn new(verb: &'static str, noun: &'static str) -> ProgressLine {
-        ProgressLine { verb, noun, is_terminal: stderr().is_terminal(), shown: 0 }
+    pub(super) fn new(verb: &str, noun: &str) -> ProgressLine {
+        ProgressLine(bar(&format!("{verb} {{pos}}{{msg}} {noun}")))
     }
 
     pub(super) fn show(&mut self, done: usize, all: Option<usize>) {
-        let (interval, end) = if self.is_terminal { (TERMINAL_ITEMS, '\r') } else { (FILE_ITEMS, '\n') };
-        // A file gets a hundred lines at most.
-        let interval = if self.is_terminal { interval } else { interval.max(all.unwrap_or_default() / 100) };
-        if done >= self.shown + interval {
-            self.shown = done;
-            let of = all.map(|all| format!(" of {all}")).unwrap_or_default();
-            // A closed stderr must not stop the command.
-            drop(write!(stderr(), "{} {done}{of} {}{end}", self.verb, self.noun));
+        if let Some(all) = all
+            && self.0.length().is_none()
+        {
+            self.0.set_length(all as u64);
+            self.0.set_message(format!(" of {all}"));
         }
-    }
-}
-
-impl Drop for ProgressLine {
-    fn drop(&mut self) {
-        if self.is_terminal && self.shown > 0 {
-            drop(write!(stderr(), "\x1b[K"));
-        }
+        self.0.set_position(done as u64);
     }
 }
 
 /// Counts the bytes of a snapshot that is written, and then verified.
-pub(super) struct SnapshotProgress {
-    line: ProgressLine,
-    written_bytes: u64,
-}
+pub(super) struct SnapshotProgress(ProgressBar);
 
 impl SnapshotProgress {
     pub(super) fn new() -> SnapshotProgress {
-        SnapshotProgress { line: ProgressLine::new("wrote", "KiB"), written_bytes: 0 }
+        SnapshotProgress(bar("wrote {bytes} of {total_bytes}{msg}"))
     }
 
     pub(super) fn add(&mut self, chunk_bytes: usize, remaining_bytes: u64) {
-        let kib = |bytes: u64| usize::try_from(bytes >> 10).unwrap_or(usize::MAX);
-        self.written_bytes += chunk_bytes as u64;
-        self.line.show(kib(self.written_bytes), Some(kib(self.written_bytes.saturating_add(remaining_bytes))));
-
-        if remaining_bytes == 0 && self.line.shown > 0 {
-            // This clears a terminal's line, and the hash that may follow is too short to show another.
-            *self = SnapshotProgress::new();
-            drop(writeln!(stderr(), "verifying the file"));
+        self.0.inc(chunk_bytes as u64);
+        self.0.set_length(self.0.position().saturating_add(remaining_bytes));
+        if remaining_bytes == 0 {
+            self.0.set_message("; verifying the file");
+            self.0.force_draw();
         }
     }
+}
+
+fn bar(template: &str) -> ProgressBar {
+    let style = ProgressStyle::with_template(template).expect("the templates are constants");
+    ProgressBar::no_length().with_style(style).with_finish(ProgressFinish::AndClear)
 }

@@ -1,19 +1,16 @@
 //! `sternpost resize`: adds and removes members, so that a cluster with `--rejoin` has those of a list.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use rpc_members::{Login, PeerTrust, Resize};
-use rpc_services::is_peer_url;
-use rpc_state::units::duration;
+use rpc_net::edge::member_url::{InitialCluster, InitialClusterError, MemberUrl, parse_initial_cluster};
+use text::duration;
 
 use crate::arguments::WithSources;
 use crate::client::{self, LoginFlags};
 use crate::error::CommandError;
-
-type MemberList = BTreeMap<String, Vec<String>>;
 
 const AFTER_HELP: &str = "Run the command before you start new servers with --rejoin, and before you stop the servers to remove. A new member becomes
 a voter when it has caught up. Voters that are not in the list are removed; learners from `sternpost member add` stay.
@@ -26,7 +23,7 @@ names. Without mutual TLS at the peer URLs, a cluster with authentication needs 
 pub(super) struct ResizeArgs {
     /// All voters after the change, as in --initial-cluster
     #[arg(value_parser = member_list)]
-    members: MemberList,
+    members: InitialCluster,
     /// CA certificates of the members
     #[arg(long, value_name = "FILE")]
     peer_trusted_ca_file: Option<PathBuf>,
@@ -53,21 +50,18 @@ pub(super) struct ResizeArgs {
     /// The list of the last resize; if the new list equals it, succeed without calling a member
     #[arg(long, env = "STERNPOST_RESIZE_PREVIOUS", hide_env_values = true, value_name = "MEMBERS")]
     #[arg(value_parser = member_list)]
-    previous: Option<MemberList>,
+    previous: Option<InitialCluster>,
 }
 
-fn member_list(text: &str) -> Result<MemberList, String> {
-    let mut members = MemberList::new();
-    let mut seen = BTreeSet::new();
-    for entry in text.split(',').map(str::trim) {
-        let (name, url) = entry.split_once('=').ok_or_else(|| format!("{entry:?} is not NAME=URL"))?;
-        let url = url.trim();
-        if !url.starts_with("http") || !is_peer_url(url) || !seen.insert(url) {
-            return Err(format!("{url:?} comes twice, or is no URL such as https://10.0.0.1:2380"));
-        }
-        members.entry(name.trim().to_owned()).or_default().push(url.to_owned());
+/// A resize looks each host up, so it takes no sockets. An empty list would remove every member.
+fn member_list(text: &str) -> Result<InitialCluster, InitialClusterError> {
+    let members = parse_initial_cluster(text)?;
+    if members.is_empty() {
+        return Err(InitialClusterError::NoPair(text.to_owned()));
     }
-    members.values_mut().for_each(|urls| urls.sort());
+    if let Some(url) = members.values().flatten().find(|url| MemberUrl::parse(url).is_some_and(MemberUrl::is_unix)) {
+        return Err(InitialClusterError::BadUrl(url.clone()));
+    }
     Ok(members)
 }
 

@@ -156,7 +156,7 @@ pub(super) fn line(info: &SnapshotInfo) -> String {
         info.size_bytes,
         info.cluster,
         info.created_ms,
-        hex(&info.sha256)
+        hex::encode(info.sha256)
     )
 }
 
@@ -177,10 +177,6 @@ fn as_json(info: &SnapshotInfo) -> String {
         info.size_bytes,
         info.cluster,
         info.created_ms,
-        hex(&info.sha256)
+        hex::encode(info.sha256)
     )
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

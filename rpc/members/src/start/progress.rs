@@ -42,7 +42,7 @@ impl fmt::Display for StartStage {
             StartStage::AwaitingMemberEntry(why) => write!(f, "waits for a seat in the cluster: {why}"),
             StartStage::Pausing => f.write_str("waits to fetch the state of another member again"),
             StartStage::Copying { bytes } => {
-                write!(f, "copies the state of another member, {} MiB so far", bytes >> 20)
+                write!(f, "copies the state of another member, {} so far", text::size::text(*bytes))
             }
             StartStage::AwaitingQuorum => f.write_str("waits for a majority of members, and catches up with it"),
         }

@@ -10,6 +10,7 @@ use http::uri::{Authority, Scheme};
 use http::{Request, Response, Uri};
 use hyper_util::rt::TokioIo;
 use rpc_net::edge;
+use rpc_net::edge::member_url::MemberUrl;
 use storage::{Clock, SystemClock};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
@@ -71,7 +72,7 @@ impl PeerAddress {
         let uri = self.request_uri();
         let limit = 2 * self.timeout_unit;
         let stream = open(&uri, self.trust.source, limit).await?;
-        if !self.url.starts_with("https://") {
+        if !MemberUrl::is_https(&self.url) {
             return Ok(Box::new(stream));
         }
         Ok(Box::new(timeout(limit, self.trust.shake_hands(host(&uri), stream, b"h2")).await??))

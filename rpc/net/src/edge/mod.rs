@@ -31,6 +31,7 @@ mod handlers;
 mod http2;
 mod limits;
 mod listen;
+pub mod member_url;
 mod message_size;
 mod meter;
 mod origins;

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
+use super::member_url::MemberUrl;
+
 /// How long a name may fail to resolve, as in etcd. The name of a new pod appears with a delay.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 const LOOKUP_PAUSE: Duration = Duration::from_millis(500);
@@ -39,9 +41,9 @@ fn outline(urls: &[String]) -> Vec<[Option<&str>; 2]> {
 }
 
 fn resolve(url: &str, deadline: Instant) -> Result<Addresses, String> {
-    let (scheme, authority) = url.split_once("://").unwrap_or_default();
+    let MemberUrl { scheme, address } = MemberUrl::parse(url).ok_or_else(|| format!("{url} is no URL"))?;
     loop {
-        match authority.to_socket_addrs() {
+        match address.to_socket_addrs() {
             Ok(found) => return Ok(found.map(|address| (scheme.to_owned(), address)).collect()),
             Err(error) if Instant::now() >= deadline => return Err(format!("{url} does not resolve: {error}")),
             Err(_) => std::thread::sleep(LOOKUP_PAUSE),

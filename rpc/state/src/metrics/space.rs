@@ -6,10 +6,9 @@ use objects::escaped_line;
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
 use storage::{HistoryLoss, KeyRange, LossCause, RangeEnd, Revision};
+use text::size;
 use tokio::sync::watch;
 use tracing::{info, warn};
-
-use crate::units::size;
 
 const CAUSES: [&str; 2] = ["limit", "write"];
 const VERSIONS: [&str; 2] = ["replaced", "deleted"];
@@ -171,7 +170,7 @@ impl FullStore {
                 format!("compacted revisions still fill the {limit}; the server is freeing them, so try again shortly")
             }
             FullCause::OtherFiles(bytes, total) => {
-                let [bytes, total] = [bytes, total].map(|bytes| size::text(*bytes as f64));
+                let [bytes, total] = [bytes, total].map(|bytes| size::text(*bytes));
                 format!(
                     "other programs' files fill the volume ({bytes} of {total}, with any in replaced/ and diverged/); delete some, or {enlarge}"
                 )
@@ -182,7 +181,7 @@ impl FullStore {
                 } else {
                     format!("in {}", escaped_line(prefix))
                 };
-                let amount = size::text(*bytes as f64);
+                let amount = size::text(*bytes);
                 format!(
                     "live data fills the {limit}; the largest part is {location} ({amount}, {keys} keys); \
                      delete keys there and run `sternpost compact`, or {enlarge}"

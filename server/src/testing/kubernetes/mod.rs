@@ -53,12 +53,16 @@ pub struct KubernetesBuilder {
 /// Why Kubernetes does not run. Each text names the cause.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
+#[derive(thiserror::Error)]
 pub enum KubernetesError {
     /// A program is not installed. The text says how to get it.
+    #[error("{0}")]
     MissingProgram(String),
     /// The store did not start.
-    Store(ServerError),
+    #[error("{0}")]
+    Store(#[from] ServerError),
     /// The apiserver did not start, has ended, or does not become ready. The text has the end of its log.
+    #[error("{0}")]
     Apiserver(String),
 }
 
@@ -165,30 +169,9 @@ fn not_started(error: impl fmt::Display) -> KubernetesError {
     KubernetesError::Apiserver(format!("cannot start kube-apiserver: {error}"))
 }
 
-impl From<ServerError> for KubernetesError {
-    fn from(error: ServerError) -> KubernetesError {
-        KubernetesError::Store(error)
-    }
-}
-
-impl fmt::Display for KubernetesError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            KubernetesError::MissingProgram(why) | KubernetesError::Apiserver(why) => f.write_str(why),
-            KubernetesError::Store(error) => error.fmt(f),
-        }
-    }
-}
-
 /// The same text, because `unwrap` and a test's `?` print this one.
 impl fmt::Debug for KubernetesError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
-    }
-}
-
-impl std::error::Error for KubernetesError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        if let KubernetesError::Store(error) = self { Some(error) } else { None }
     }
 }

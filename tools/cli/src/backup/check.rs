@@ -7,7 +7,7 @@ use storage::Environment;
 
 use archive::{Catalog, Moment, Reader, TimelineCheck, TimelineId, TimelineObjects};
 use clap::Args;
-use rpc_state::units::duration;
+use text::duration;
 use tools_history_client::when::{self, When};
 
 use super::source::{BackupSource, ProgressLines, TIMELINE_HELP, explain};

@@ -17,6 +17,7 @@ use archive::{Catalog, Moment, RestoreRequest, TimelineId};
 use clap::{Args, Subcommand};
 use rpc_wire::status;
 use storage::Revision;
+use text::size::text as size;
 use tools_history_client::pb;
 use tools_history_client::when::{self, When};
 
@@ -132,14 +133,6 @@ fn check_dating(catalog: &Catalog, timeline: Option<TimelineId>, at: Moment) -> 
         )
         .into()),
         None => Ok(()),
-    }
-}
-
-/// A size for people.
-fn size(bytes: u64) -> String {
-    match bytes {
-        ..1_048_576 => format!("{} KiB", bytes.div_ceil(1 << 10)),
-        _ => format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20)),
     }
 }
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use objects::escaped_line;
-use rpc_state::units::duration;
 use rpc_wire::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use rpc_wire::pb::etcdserverpb::{
     Compare, PutRequest, PutResponse, RangeRequest, RequestOp, TxnRequest, TxnResponse, request_op, response_op,
 };
+use text::duration;
 
 use super::KeyFlags;
 use super::output::KeyPrinter;

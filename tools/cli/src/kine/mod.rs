@@ -41,7 +41,7 @@ pub(super) struct KineArgs {
     url: String,
     /// Refuse a source that changes within this time, or during the import
     // A running k3s renews the leases of its nodes and apiservers every 10 s.
-    #[arg(long, value_name = "DURATION", value_parser = rpc_state::units::duration::parse, default_value = "15s")]
+    #[arg(long, value_name = "DURATION", value_parser = text::duration::parse, default_value = "15s")]
     quiet_time: Duration,
     /// CA certificate of the database server
     #[arg(long, value_name = "FILE")]

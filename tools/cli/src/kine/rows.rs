@@ -75,14 +75,5 @@ fn number<T: std::str::FromStr>(text: &[u8], column: &str) -> Result<T, String> 
 }
 
 fn from_hex(text: &[u8], column: &str) -> Result<Bytes, String> {
-    let digit = |digit: &u8| char::from(*digit).to_digit(16);
-    let mut bytes = Vec::with_capacity(text.len() / 2);
-    for pair in text.chunks(2) {
-        let byte = match pair {
-            [high, low] => digit(high).zip(digit(low)).and_then(|(high, low)| u8::try_from(high * 16 + low).ok()),
-            _ => None,
-        };
-        bytes.push(byte.ok_or_else(|| format!("{column} is not hexadecimal"))?);
-    }
-    Ok(bytes.into())
+    hex::decode(text).map(Bytes::from).map_err(|_| format!("{column} is not hexadecimal"))
 }

@@ -4,10 +4,10 @@ use std::time::Instant;
 
 use clap::Args;
 use objects::escaped_line;
-use rpc_state::units::size;
 use rpc_wire::pb::etcdserverpb::{AlarmRequest, AlarmResponse, DefragmentRequest, DefragmentResponse};
 use rpc_wire::status;
 use storage::DiskWait;
+use text::size;
 use tonic::Status;
 
 use super::{WORK_TIMEOUT, history_advice, is_notable, space};
@@ -142,8 +142,7 @@ struct SpaceNotes {
 impl SpaceNotes {
     async fn print_new(&mut self, client: &Client) {
         let Some(space) = space(client).await else { return };
-        let share =
-            |bytes: u64| format!("{} of the {} in use", size::text(bytes as f64), size::text(space.used_bytes as f64));
+        let share = |bytes: u64| format!("{} of the {} in use", size::text(bytes), size::text(space.used_bytes));
 
         if !self.old_revisions && is_notable(space.old_revision_bytes, &space) {
             self.old_revisions = true;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use objects::escaped_line;
-use rpc_state::units::size;
+use text::size;
 use tools_history_client::{pb, when};
 
 use super::{StoreReport, alarms, live_bytes, role, state};
@@ -38,10 +38,6 @@ fn fact(name: &str, text: impl Into<String>) -> Vec<String> {
     vec![name.to_owned(), text.into()]
 }
 
-fn bytes(count: u64) -> String {
-    size::text(count as f64)
-}
-
 fn facts(report: &StoreReport) -> Vec<Vec<String>> {
     let StoreReport { status, overview } = report;
     let header = status.header.unwrap_or_default();
@@ -69,27 +65,27 @@ fn facts(report: &StoreReport) -> Vec<Vec<String>> {
 
 fn space(report: &StoreReport) -> Vec<Vec<String>> {
     let status = &report.status;
-    let on_disk = bytes(status.db_size.unsigned_abs());
+    let on_disk = size::text(status.db_size.unsigned_abs());
     let Some(space) = &report.overview.space else {
         let quota = status.db_size_quota;
-        let quota = if quota > 0 { format!(", quota {}", bytes(quota.unsigned_abs())) } else { String::new() };
+        let quota = if quota > 0 { format!(", quota {}", size::text(quota.unsigned_abs())) } else { String::new() };
         return vec![fact(
             "space",
-            format!("{} in use, {on_disk} on disk{quota}", bytes(status.db_size_in_use.unsigned_abs())),
+            format!("{} in use, {on_disk} on disk{quota}", size::text(status.db_size_in_use.unsigned_abs())),
         )];
     };
 
     let limit = if space.is_limited_by_volume { "the volume" } else { "the quota" };
     let percent = space.used_bytes.saturating_mul(100) / space.limit_bytes.max(1);
-    let [used, most] = [space.used_bytes, space.limit_bytes].map(bytes);
+    let [used, most] = [space.used_bytes, space.limit_bytes].map(size::text);
     let [at_most, at_least] = if space.is_counted { ["", ""] } else { ["at most ", "at least "] };
     vec![
         fact("space", format!("{used} in use, {percent} % of the {most} that {limit} allows; {on_disk} on disk")),
-        fact("  live data", format!("{at_most}{}", bytes(live_bytes(space)))),
-        fact("  old revisions", format!("{at_least}{}", bytes(space.old_revision_bytes))),
+        fact("  live data", format!("{at_most}{}", size::text(live_bytes(space)))),
+        fact("  old revisions", format!("{at_least}{}", size::text(space.old_revision_bytes))),
         fact(
             "  kept history",
-            if space.history_retention_ms == 0 { "off".to_owned() } else { bytes(space.history_bytes) },
+            if space.history_retention_ms == 0 { "off".to_owned() } else { size::text(space.history_bytes) },
         ),
     ]
 }
@@ -130,7 +126,7 @@ fn members(members: &[pb::OverviewMember]) -> Vec<String> {
         let reported = if member.version.is_empty() {
             ["-"; 3].map(str::to_owned)
         } else {
-            [member.version.clone(), member.revision.to_string(), bytes(member.used_bytes)]
+            [member.version.clone(), member.revision.to_string(), size::text(member.used_bytes)]
         };
         let known = [member.name.clone(), format!("{:x}", member.id), role(member).to_owned(), state(member)];
         known.into_iter().chain(reported).chain([member.urls.join(",")]).collect()

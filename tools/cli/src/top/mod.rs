@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, value_parser};
 use objects::escaped_json;
 use rpc_state::traffic::WINDOW_SECONDS;
-use rpc_state::units::duration;
+use text::duration;
 use tokio::time::sleep;
 use tools_history_client::{KubeRegistry, pb, top_json};
 

@@ -2,7 +2,7 @@
 
 use objects::escaped_line;
 use rpc_state::traffic::WINDOW_SECONDS;
-use rpc_state::units::size::text as bytes;
+use text::size::text as bytes;
 use tools_history_client::pb::top_member::State;
 use tools_history_client::pb::{self, TopOrder};
 
@@ -150,10 +150,11 @@ fn cell(row: &pb::TopRow, column: TopOrder) -> String {
     let size = |text: fn(pb::GroupSizes) -> String| row.sizes.map_or("?".to_owned(), text);
     match column {
         TopOrder::Keys => size(|sizes| sizes.keys.to_string()),
-        TopOrder::Bytes => size(|sizes| bytes(sizes.bytes as f64)),
-        TopOrder::OldBytes => size(|sizes| bytes(sizes.old_bytes as f64)),
+        TopOrder::Bytes => size(|sizes| bytes(sizes.bytes)),
+        TopOrder::OldBytes => size(|sizes| bytes(sizes.old_bytes)),
         TopOrder::Writes => rate(row.writes),
-        TopOrder::WrittenBytes => bytes(row.written_bytes),
+        #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+        TopOrder::WrittenBytes => bytes(row.written_bytes.ceil() as u64),
         TopOrder::Reads => rate(row.reads),
         TopOrder::Watchers => row.watchers.to_string(),
         TopOrder::Conflicts => rate(row.conflicts),
@@ -171,7 +172,7 @@ fn hottest(keys: &[pb::HotKey], viewport: Viewport) -> Vec<String> {
 }
 
 fn largest(keys: &[pb::LargeKey], viewport: Viewport) -> Vec<String> {
-    let rows = keys.iter().map(|large| vec![bytes(large.bytes as f64), key_text(&large.key, large.is_prefix)]);
+    let rows = keys.iter().map(|large| vec![bytes(large.bytes), key_text(&large.key, large.is_prefix)]);
     key_list(&["   BYTES", "LARGEST KEYS"], rows, viewport)
 }
 
@@ -197,8 +198,6 @@ mod tests {
 
     #[test]
     fn numbers_have_few_digits() {
-        let amounts = [0.0, 0.2, 999.0, 1000.0, 10_240.0, 1_023_900.0, 3.5e9, 2.2e12];
-        assert_eq!(amounts.map(bytes), ["0", "1 B", "999 B", "1.0 KiB", "10 KiB", "1.0 MiB", "3.3 GiB", "2.0 TiB"]);
         assert_eq!([0.0, 0.11, 99.96, 50_008.4].map(rate), ["0", "0.1", "100", "50008"]);
     }
 

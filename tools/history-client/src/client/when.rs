@@ -7,7 +7,7 @@ use jiff::{Timestamp, ZonedDateTime};
 
 use crate::pb::Moment;
 pub use crate::pb::resolve_request::When;
-use rpc_state::units::duration;
+use text::duration;
 
 /// The spellings, for help and errors.
 pub const FORMS: &str = "now; a revision; 90s, 1.5h, 2h30m, 1w or 10 minutes [ago]; 10:05[:30]; today or yesterday [10:05]; \

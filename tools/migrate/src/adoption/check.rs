@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use rpc_net::edge::member_url::MemberUrl;
 use storage::dir::{Entry, HandBack};
 use storage::fs::{FileSystem, RealFs};
 use storage::migration::{DataSize, WalKind, estimate_import};
@@ -16,7 +17,7 @@ use super::{AdoptionFlags, contains_wal};
 use crate::etcd_files::{DATABASE_FILE, WAL_FOLDER};
 use rpc_members::settings::{MemberSettings, NodeFlags};
 use rpc_members::start_error::StartError;
-use rpc_state::units::size;
+use text::size;
 
 /// A read of a running etcd's files fails if it meets a write, so it is tried several times.
 const READS_MAX: u32 = 10;
@@ -115,10 +116,13 @@ impl MigrationCheck<'_> {
 
         let contents = match data.used_bytes {
             0 => "an empty database file".to_owned(),
-            used => format!("up to {} of data", bytes(used)),
+            used => format!("up to {} of data", size::text(used)),
         };
-        let figures =
-            format!("{} of free space is needed for {contents}, and the volume has {}", bytes(needed), bytes(free));
+        let figures = format!(
+            "{} of free space is needed for {contents}, and the volume has {}",
+            size::text(needed),
+            size::text(free)
+        );
         Ok(if free < needed {
             Topic::Space.obstacle(format!("{figures}; enlarge it, or compact and defragment etcd"))
         } else {
@@ -165,7 +169,7 @@ impl MigrationCheck<'_> {
     }
 
     fn quota(&self, data: DataSize) -> Option<Finding> {
-        let quota = bytes(self.options.quota_bytes.filter(|quota| *quota <= data.used_bytes)?);
+        let quota = size::text(self.options.quota_bytes.filter(|quota| *quota <= data.used_bytes)?);
         Some(Topic::Space.warning(format!(
             "unless the data compresses, it fills the quota of {quota}, and puts fail; raise --quota-backend-bytes"
         )))
@@ -232,7 +236,7 @@ impl MigrationCheck<'_> {
 /// Why this member can never call another one: all URLs of that one need TLS, and the flags give no CA.
 fn missing_trust(etcd: &EtcdMember, settings: &MemberSettings) -> Option<String> {
     let needs_tls = |id: &MemberId| {
-        etcd.table.members.get(id).is_some_and(|row| row.peer_urls.iter().all(|url| url.starts_with("https://")))
+        etcd.table.members.get(id).is_some_and(|row| row.peer_urls.iter().all(|url| MemberUrl::is_https(url)))
     };
     let member = etcd.label(etcd.others().find(needs_tls)?);
     let why = settings.trust.config().err()?;
@@ -276,10 +280,6 @@ fn pause(etcd: &EtcdMember, data: DataSize) -> Finding {
         1 => format!("writes resume about {import} s after Sternpost starts"),
         _ => format!("writes resume about {} s after the last member starts Sternpost", 2 * import),
     })
-}
-
-fn bytes(count: u64) -> String {
-    size::text(count as f64)
 }
 
 #[cfg(test)]

@@ -178,7 +178,8 @@ impl Bootstrap<'_> {
         let free = directory.room_to_receive()?;
         Ok((free < needed).then(|| {
             let dir = self.dir.display();
-            format!("its state takes {} MiB, and {dir} has {} MiB free; enlarge that volume, or delete what is in replaced/", needed >> 20, free >> 20)
+            let [needed, free] = [needed, free].map(text::size::text);
+            format!("its state takes {needed}, and {dir} has {free} free; enlarge that volume, or delete what is in replaced/")
         }))
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use rpc_net::edge::member_url::MemberUrl;
 use storage::MemberId;
 use tokio::time::sleep;
 
@@ -45,7 +46,7 @@ impl Resize {
         if self.allows_absence && self.is_absent().await {
             return Ok("no host of the list exists, so there is no cluster to resize".to_owned());
         }
-        if self.members.values().flatten().any(|url| url.starts_with("https://")) {
+        if self.members.values().flatten().any(|url| MemberUrl::is_https(url)) {
             self.trust.config()?;
         }
         let begun = Instant::now();
@@ -65,9 +66,8 @@ impl Resize {
     async fn is_absent(&self) -> bool {
         let begun = Instant::now();
         while begun.elapsed() < ABSENT_AFTER {
-            for url in self.members.values().flatten() {
-                let (_, authority) = url.split_once("://").unwrap_or_default();
-                if tokio::net::lookup_host(authority).await.err().is_none_or(|error| !is_unknown_name(&error)) {
+            for url in self.members.values().flatten().filter_map(|url| MemberUrl::parse(url)) {
+                if tokio::net::lookup_host(url.address).await.err().is_none_or(|error| !is_unknown_name(&error)) {
                     return false;
                 }
             }

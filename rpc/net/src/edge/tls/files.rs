@@ -5,9 +5,9 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use archive::TypedFile;
 use certificates::PemBlocks;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use text::TypedFile;
 use tracing::warn;
 
 pub(super) const CORRUPT: &str =

@@ -19,19 +19,12 @@ static REFUSED: RareLine = RareLine::new();
 static EXPIRED: RareLine = RareLine::new();
 
 /// A TLS error in plain words.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{why}")]
 struct Disagreement {
     why: String,
     is_expiry: bool,
 }
-
-impl Display for Disagreement {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.why)
-    }
-}
-
-impl std::error::Error for Disagreement {}
 
 /// Puts the TLS error of a failed handshake into words; any other error stays as it is.
 ///

@@ -20,12 +20,12 @@ use std::cell::Cell;
 use std::fmt;
 use std::io::{self, BufReader, Read};
 
-use archive::TypedFile;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use objects::escaped_json_text;
 use rpc_wire::pb::mvccpb::KeyValue;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use text::TypedFile;
 
 /// The text of one key with its value. A usual server accepts 1.5 MiB.
 const ENTRY_BYTES_MAX: usize = 64 << 20;

@@ -15,20 +15,26 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 pub struct TypedFile(Vec<u8>);
 
 /// Why a file cannot be used. No message shows any of its content.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TypedFileError {
     /// The file cannot be read.
+    #[error(transparent)]
     Io(io::Error),
     /// It is above 16 MiB.
+    #[error("above {BYTES_MAX} bytes")]
     TooLarge,
     /// It is in another encoding, or binary.
+    #[error("the file is not text in UTF-8")]
     NotUtf8,
     /// A password has a second line.
+    #[error("the file has several lines; keep only the password")]
     SeveralLines,
     /// A password begins or ends with a character that an editor does not show.
+    #[error("the password begins or ends with white space or an invisible character; remove it")]
     InvisibleEdge,
     /// Every PEM block is indented, as after a copy from a YAML file.
+    #[error("the PEM lines begin with white space; remove the indentation")]
     IndentedPem,
 }
 
@@ -114,23 +120,6 @@ impl fmt::Debug for TypedFile {
         f.write_str("TypedFile(..)")
     }
 }
-
-impl fmt::Display for TypedFileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            TypedFileError::Io(error) => error.fmt(f),
-            TypedFileError::TooLarge => write!(f, "above {BYTES_MAX} bytes"),
-            TypedFileError::NotUtf8 => f.write_str("the file is not text in UTF-8"),
-            TypedFileError::SeveralLines => f.write_str("the file has several lines; keep only the password"),
-            TypedFileError::InvisibleEdge => {
-                f.write_str("the password begins or ends with white space or an invisible character; remove it")
-            }
-            TypedFileError::IndentedPem => f.write_str("the PEM lines begin with white space; remove the indentation"),
-        }
-    }
-}
-
-impl std::error::Error for TypedFileError {}
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]

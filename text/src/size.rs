@@ -1,5 +1,7 @@
 //! Sizes: a whole number of bytes, or `64MiB`, `1.5G`, `8 gb`. Every unit is a power of 1024.
 
+use bytesize::ByteSize;
+
 use super::{amount, number};
 
 /// Reads a size in bytes.
@@ -23,22 +25,15 @@ fn with_unit(text: &str) -> Option<i128> {
     bytes.try_into().ok().filter(|_| rest.is_empty())
 }
 
-/// At most three digits and a unit.
-pub fn text(mut amount: f64) -> String {
-    if amount < 999.5 {
-        return if amount == 0.0 { "0".to_owned() } else { format!("{:.0} B", amount.max(1.0)) };
-    }
-    for unit in ["KiB", "MiB", "GiB"] {
-        amount /= 1024.0;
-        if amount < 999.5 {
-            return if amount < 9.95 { format!("{amount:.1} {unit}") } else { format!("{amount:.0} {unit}") };
-        }
-    }
-    format!("{:.1} TiB", amount / 1024.0)
+/// A size for people, such as `1.5 MiB`.
+pub fn text(bytes: u64) -> String {
+    ByteSize::b(bytes).display().iec().to_string()
 }
 
 #[cfg(test)]
 mod tests {
+    use bytesize::ByteSize;
+
     use super::*;
 
     #[test]

@@ -1,6 +1,0 @@
-//! One grammar for the numbers, durations and sizes in flags and commands.
-
-mod amount;
-pub mod duration;
-pub mod number;
-pub mod size;
