@@ -1,4 +1,4 @@
-//! Errors as clients know them: the one place that names gRPC codes and texts.
+//! Errors as clients know them: their gRPC codes and texts. Only two files of `rpc/net/src/edge` name codes besides.
 
 mod recognition;
 
