@@ -6,7 +6,7 @@
 //! A `begin` claim names the last revision of its predecessor. If the predecessor has a later revision, both timelines
 //! are current.
 //!
-//! Version 0.3.0 writes no claims. Its timeline succeeds the one before it, unless that one continued meanwhile. If it
+//! Version 0.3.0 wrote no claims. Its timeline succeeds the one before it, unless that one continued meanwhile. If it
 //! has no parent and starts at a lower revision, it is a rival.
 
 use std::collections::{BTreeMap, BTreeSet};

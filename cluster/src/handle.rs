@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, Wake, Waker};
@@ -63,7 +63,6 @@ struct SharedState {
     departure: watch::Sender<Option<Departure>>,
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
     broken_links: AtomicU64,
-    takes_several_frames: AtomicBool,
     lease_grace: Mutex<Duration>,
     newest_term: AtomicU64,
     write_blockage: Mutex<Option<WriteBlockage>>,
@@ -123,7 +122,6 @@ impl ClusterHandle {
             departure: watch::Sender::new(None),
             wake: OnceLock::new(),
             broken_links: AtomicU64::new(0),
-            takes_several_frames: AtomicBool::new(false),
             lease_grace: Mutex::default(),
             newest_term: AtomicU64::new(node.raw.raft.term),
             write_blockage: Mutex::default(),
@@ -203,11 +201,6 @@ impl ClusterHandle {
             self.submit_without_waiting(NodeInput::LinkBroken);
             self.shared.broken_links.fetch_add(1, Ordering::SeqCst);
         }
-    }
-
-    /// Lets the committer have several frames in flight. A member of 0.2.0 would end at one that is out of order.
-    pub fn allow_several_frames(&self, is_allowed: bool) {
-        self.shared.takes_several_frames.store(is_allowed, Ordering::Relaxed);
     }
 
     /// Sets [`Colleagues::lease_grace`].
@@ -423,10 +416,6 @@ impl Colleagues for ClusterHandle {
 
     fn withdraw_proposals(&self) {
         self.cell.proposals.lock().clear();
-    }
-
-    fn takes_several_frames(&self) -> bool {
-        self.shared.takes_several_frames.load(Ordering::Relaxed)
     }
 
     fn broken_links(&self) -> u64 {

@@ -222,7 +222,7 @@ async fn a_hand_back_names_the_space_that_it_lacks() {
 }
 
 #[tokio::test]
-async fn the_manuals_downgrade_moves_only_our_folder() {
+async fn the_manuals_move_back_moves_only_our_folder() {
     let mut server = stopped_with_a_key(&[ADOPT_FLAG]).await;
     let data = server.data();
     let line = include_str!("../../docs/operate/upgrade.md").lines().find_map(|line| line.strip_prefix("cd DIR && "));
@@ -239,47 +239,31 @@ async fn the_manuals_downgrade_moves_only_our_folder() {
 }
 
 #[tokio::test]
-async fn a_downgrade_keeps_a_link_to_the_wal_and_the_files_in_log() {
+async fn a_link_to_the_wal_keeps_the_name_log() {
     let mut server = stopped_with_a_key(&[]).await;
     let data = server.data();
     let elsewhere = server.scratch().join("elsewhere");
     fs::rename(data.join("segments"), &elsewhere).unwrap();
-    std::os::unix::fs::symlink(&elsewhere, data.join("segments")).unwrap();
-    fs::create_dir(data.join("log")).unwrap();
-    fs::write(data.join("log/notes.txt"), "mine").unwrap();
+    std::os::unix::fs::symlink(&elsewhere, data.join("log")).unwrap();
 
-    sternpost("downgrade").arg(&data).run().printed();
-    assert_eq!(fs::read_link(data.join("log")).unwrap(), elsewhere);
-    assert_eq!(fs::read_to_string(data.join("log/notes.txt")).unwrap(), "mine");
     assert_eq!(keys_after_a_start(&mut server).await, 1);
+    assert_eq!(fs::read_link(data.join("log")).unwrap(), elsewhere);
+    assert!(!data.join("segments").exists());
 }
 
 #[tokio::test]
-async fn only_the_owner_may_downgrade() {
-    let server = stopped_with_a_key(&[]).await;
-    if std::os::unix::fs::chown(server.data().join("identity"), Some(65534), None).is_err() {
-        return kit::skip("it needs root");
-    }
-
-    sternpost("downgrade").arg(server.data()).run().check(1, "belongs to the user 65534");
-    assert!(server.data().join("segments").is_dir());
-}
-
-#[tokio::test]
-async fn a_failed_start_leaves_a_flat_directory_flat() {
+async fn a_start_that_fails_after_the_move_leaves_a_whole_directory() {
     let port = free_port();
-    let mut member =
+    let mut server =
         stopped_with_a_key(&["--replicated", &format!("--listen-peer-urls=http://127.0.0.1:{port}")]).await;
-    let _taken = TcpListener::bind(("127.0.0.1", port)).unwrap();
-    let mut single = stopped_with_a_key(&[]).await;
-    fs::write(single.data().join("base.redb"), [7; 8192]).unwrap();
+    let taken = TcpListener::bind(("127.0.0.1", port)).unwrap();
+    server.give(&[ADOPT_FLAG]);
+    check_no_start(&mut server, "cannot listen").await;
+    assert!(server.log().contains("moved the data into this folder"), "{}", server.log());
 
-    for (server, reason) in [(&mut member, "cannot listen"), (&mut single, "is damaged")] {
-        let before = names(&server.data());
-        server.give(&[ADOPT_FLAG]);
-        check_no_start(server, reason).await;
-        assert!(before.iter().all(|name| server.data().join(name).exists()), "{}", server.log());
-    }
+    drop(taken);
+    server.take_back(ADOPT_FLAG);
+    assert_eq!(keys_after_a_start(&mut server).await, 1);
 }
 
 #[tokio::test]
@@ -423,7 +407,7 @@ fn use_default_dir(server: &mut Server, adopts: bool) {
 }
 
 #[tokio::test]
-async fn a_nested_default_directory_gets_a_guard_that_hinders_no_later_start() {
+async fn a_nested_default_directory_is_found_also_beside_the_guard_file_of_0_8_0() {
     let mut server = stopped_with_a_key(&[]).await;
     let data = server.scratch().join("default.etcd");
     fs::rename(server.data(), &data).unwrap();
@@ -431,8 +415,11 @@ async fn a_nested_default_directory_gets_a_guard_that_hinders_no_later_start() {
     for adopts in [true, false] {
         use_default_dir(&mut server, adopts);
         assert_eq!(keys_after_a_start(&mut server).await, 1);
-        assert!(server.scratch().join("default.sternpost").is_file());
+        assert!(!server.scratch().join("default.sternpost").exists());
     }
+
+    fs::write(server.scratch().join("default.sternpost"), "The data lies elsewhere.").unwrap();
+    assert_eq!(keys_after_a_start(&mut server).await, 1);
 
     turn_into_etcds(&data, &[]);
     check_no_start(&mut server, "--adopt-etcd-data").await;

@@ -40,8 +40,7 @@ impl Defect {
     pub fn of_departure(departure: &Departure) -> Option<Defect> {
         match departure {
             Departure::Behind => Some(Defect::Behind),
-            Departure::Removed | Departure::Forgetful => Some(Defect::Unusable),
-            Departure::Failed(_) if departure.is_divergence() => Some(Defect::Unusable),
+            Departure::Removed | Departure::Forgetful | Departure::Diverged(_) => Some(Defect::Unusable),
             Departure::Failed(_) => None,
         }
     }

@@ -14,9 +14,9 @@ use super::notes::MessageNotes;
 use super::{Departure, RaftNode};
 
 impl Departure {
-    /// The end of a member that has committed what its cluster lacks. The enum is closed, so the text marks this case.
+    /// The end of a member that has committed what its cluster lacks.
     pub fn diverged(reason: &str) -> Departure {
-        Departure::Failed(format!(
+        Departure::Diverged(format!(
             "{}{reason}, so a majority has lost writes that this member has; save them with `sternpost export etcd`, from \
              a folder in diverged/ if there is one; then remove the member, and add it again with an empty directory \
              and --initial-cluster-state=existing",
@@ -25,7 +25,7 @@ impl Departure {
     }
 
     pub(crate) fn is_divergence(&self) -> bool {
-        matches!(self, Departure::Failed(why) if why.starts_with(StartBan::DIVERGED))
+        matches!(self, Departure::Diverged(_))
     }
 }
 

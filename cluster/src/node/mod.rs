@@ -103,6 +103,9 @@ pub enum Departure {
          remove the member, and add it again with an empty directory and --initial-cluster-state=existing"
     )]
     Forgetful,
+    /// It may have writes that its cluster lacks. The line is the reason of its `StartBan`.
+    #[error("{0}")]
+    Diverged(String),
     /// Anything else, in one line.
     #[error("{0}")]
     Failed(String),

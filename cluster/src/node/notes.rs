@@ -28,7 +28,7 @@ pub(super) struct PinNote {
     pub(super) index: u64,
 }
 
-/// What a follower tells its leader about writes. Release 0.7.0 tells nothing, so no leader resigns for it.
+/// What a follower tells its leader about writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct FollowerReport {
     /// It has fsynced every entry that it has received.

@@ -20,8 +20,7 @@
 //! without the leader, and the leader stays unless one does. If a resignation does not help all the same, the member
 //! waits twice as long before its next one.
 //!
-//! Followers of release 0.7.0 or earlier do not report their disks, so they count towards neither quorum. Those of 0.8.0
-//! count as reaching all members.
+//! Followers of 0.8.0 count as reaching all members.
 
 use std::collections::BTreeMap;
 

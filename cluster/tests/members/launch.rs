@@ -243,7 +243,6 @@ impl Launch {
         };
         let settings = NodeSettings { id, election_ticks: TICKS_PER_SECOND, tail_bytes };
         let handle = ClusterHandle::start(settings, store.clone(), send)?;
-        handle.allow_several_frames(true);
 
         let log = SharedLog { id: log_id, store, member: Some(handle.clone()) };
         let keyspace = directory.open(Box::new(log)).map_err(ProcessEnd::of_keyspace)?;

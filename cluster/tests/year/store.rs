@@ -169,7 +169,6 @@ fn open_member(options: Options, environment: &Environment) -> (Keyspace, Cluste
 
     let settings = NodeSettings { id: MEMBER, election_ticks: 40, tail_bytes: SEGMENT_BYTES };
     let raft = ClusterHandle::start(settings, store.clone(), |_, _| false).unwrap();
-    raft.allow_several_frames(true);
     let log = SharedLog { id: WalId(CLUSTER), store, member: Some(raft.clone()) };
     (directory.open(Box::new(log)).unwrap(), raft)
 }

@@ -9,7 +9,7 @@ use cluster::MemberTable;
 use cluster::guards::identity::ServerIdentity;
 use cluster::start::MemberFlags;
 pub use rpc_net::edge::PeerTrust;
-use rpc_net::edge::{Endpoint, HostCheck, Limits, LoadedCertificates, Tls, TlsSettings};
+use rpc_net::edge::{Endpoint, Limits, LoadedCertificates, Tls, TlsSettings};
 use storage::MemberId;
 
 /// The flags that decide between a single node and a member.
@@ -117,10 +117,6 @@ impl MemberSettings {
     /// True if every caller at the peer URLs has shown a certificate of the members' CA.
     pub(super) fn has_mutual_tls(&self) -> bool {
         self.listen.iter().all(|endpoint| endpoint.tls) && self.trust.ca_file.is_some()
-    }
-
-    pub(super) fn host_check(&self) -> Option<&Arc<HostCheck>> {
-        self.tls.as_ref()?.host_check()
     }
 
     /// This member as `--initial-cluster` should list it.

@@ -181,7 +181,7 @@ async fn start(mut settings: Settings, host: &Host) -> Result<(ServingNode, Stri
     }
 
     let announced = Once::new();
-    announce::older_formats(&settings, &announced).await;
+    announce::before_upgrade(&settings, &announced).await;
     let state = Arc::new(ServerState::new(Memory::beside(&settings.storage), settings.timing));
     state.metrics.calls.audit.open(settings.audit.as_ref()).map_err(StartError::Settings)?;
     let opened = opening::open(&settings, environment, &state, &StartProgress::default(), None).await;

@@ -4,7 +4,6 @@
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ArgMatches;
@@ -212,7 +211,7 @@ fn listener_tls(
         crl_file: path(matches, "peer-crl-file"),
         allowed,
         names_the_user: false,
-        host_check: (!is_given(matches, "peer-skip-client-san-verification")).then(Arc::default),
+        checks_host: !is_given(matches, "peer-skip-client-san-verification"),
     });
 
     let certificate = match (path(matches, "peer-cert-file"), path(matches, "peer-key-file")) {

@@ -115,7 +115,7 @@ const EFFECTS: &[(&str, &str)] = &[
     (
         "--listen-peer-urls=https://localhost:1 --peer-cert-file=/c --peer-key-file=/k --peer-trusted-ca-file=/a \
          --peer-skip-client-san-verification",
-        "host_check: None",
+        "checks_host: false",
     ),
     ("--listen-peer-urls=https://localhost:1 --peer-client-cert-auth", "needs --peer-trusted-ca-file"),
     ("--listen-peer-urls=https://localhost:1 --peer-cert-allowed-cn=a --peer-cert-allowed-hostname=b", "exclude each"),

@@ -188,7 +188,7 @@ fn clients(matches: &ArgMatches) -> Result<Option<ClientCertificates>, String> {
     let needs_ca = ["client-cert-auth", "client-crl-file", "client-cert-allowed-cn", "client-cert-allowed-hostname"];
     match (path(matches, "trusted-ca-file"), needs_ca.iter().find(|flag| is_given(matches, flag))) {
         (Some(trusted_ca_file), _) => {
-            Ok(Some(ClientCertificates { trusted_ca_file, crl_file, allowed, names_the_user, host_check: None }))
+            Ok(Some(ClientCertificates { trusted_ca_file, crl_file, allowed, names_the_user, checks_host: false }))
         }
         (None, Some(flag)) => {
             Err(format!("--{flag} needs --trusted-ca-file, which says whose certificates are accepted"))

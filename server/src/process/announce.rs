@@ -35,7 +35,7 @@ pub(crate) fn starting(settings: &Settings) {
 }
 
 /// Logs the version now if the start will upgrade the directory, so that it comes before the lines of the upgrade.
-pub(crate) async fn older_formats(settings: &Settings, announced: &Once) {
+pub(crate) async fn before_upgrade(settings: &Settings, announced: &Once) {
     let dir = settings.data_dir.clone();
     let is_due = tokio::task::spawn_blocking(move || storage::upgrade::is_due(&RealFs, &dir));
     if is_due.await.unwrap_or_default() {

@@ -149,7 +149,7 @@ impl BoundServer {
         progress.set_has_peers(settings.node.lists_peers() || is_member(settings));
         let startup_server = StartupServer::open(listeners, settings, tls.clone(), state, &progress);
         let open = async {
-            announce::older_formats(settings, announced).await;
+            announce::before_upgrade(settings, announced).await;
             let opened = opening::open(settings, Environment::system(), state, &progress, inheritance).await;
             let node = opened.map_err(|error| NoStart::of(error, settings, None))?;
             let tls = tls.load().map_err(NoStart::Refused)?;

@@ -40,11 +40,6 @@ pub trait Colleagues: Debug + Send + Sync {
     fn propose(&self, frame: Bytes);
     /// Drops the frames that were handed over, and have not left this member yet.
     fn withdraw_proposals(&self) {}
-    /// True if a frame may be proposed before the previous one has come back. Every member must then pass over a frame
-    /// that is out of order, as releases from 0.3.0 on do.
-    fn takes_several_frames(&self) -> bool {
-        false
-    }
     /// Counts the broken connections to a leader. Each may have lost a frame.
     fn broken_links(&self) -> u64 {
         0

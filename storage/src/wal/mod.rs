@@ -45,7 +45,6 @@ mod tests;
 pub(crate) use colleagues::TERM_WRITER;
 pub use colleagues::{Colleagues, ReadIndex, Standing};
 pub use local::spare_descriptors::keep_value_files_open;
-#[doc(hidden)]
 pub use local::{DirectoryLoss, WalRefusal};
 pub(crate) use local::{
     EndFile, FrameMark, LONG, MIXED_COPIES, Naming, OpenFiles, SETTLE_INTERVAL, SegmentPin, ValueFiles, ValuePointer,
@@ -181,7 +180,6 @@ pub trait Wal: Send {
     }
     /// After the system has refused a write or a new segment, tries to create a segment, if a retry is due. `digest` is
     /// as for `append`.
-    #[doc(hidden)]
     fn retry_refused(&mut self, digest: Digest) -> Result<(), Error> {
         let _ = digest;
         Ok(())

@@ -1,4 +1,4 @@
-//! The peer URLs compare a caller's certificate with its address, and a cluster of 0.6.0 survives the arrival of that check.
+//! The peer URLs compare a caller's certificate with its address, and a member that this would lock out does not start.
 
 use std::sync::Arc;
 
@@ -8,14 +8,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::fleet::{Fleet, eventually};
+use super::fleet::Fleet;
 use super::rights::{file_flag, give_pair};
 
 const HERE: &str = "127.0.0.1";
 const ELSEWHERE: &str = "192.0.2.7";
 const SKIP: &str = "--peer-skip-client-san-verification";
-const ENFORCED: &str = "refuse certificates for other hosts from now on";
-const SUSPENDED: &str = "certificates for other hosts are still admitted";
 
 struct Cluster {
     fleet: Fleet,
@@ -43,26 +41,31 @@ impl Cluster {
         }
     }
 
-    /// Bootstraps the cluster as a release without the check would, and restarts it with the check.
-    async fn upgraded(host: &str) -> Cluster {
+    /// A running cluster whose members have never compared certificates with addresses.
+    async fn unchecked(host: &str) -> Cluster {
         let mut cluster = Cluster::prepare(host).await;
-        for server in &mut cluster.fleet.servers {
-            server.give(&[SKIP]);
-        }
+        cluster.fleet.servers.iter_mut().for_each(|server| server.give(&[SKIP]));
         cluster.fleet.start_initial_members().await;
 
         for nth in 0..3 {
-            let server = &mut cluster.fleet.servers[nth];
-            server.take_back(SKIP);
-            std::fs::remove_file(server.data().join("peers-checked")).unwrap();
-            cluster.restart(nth).await;
+            cluster.fleet.put(nth, "key", "value").await;
+            std::fs::remove_file(cluster.marker(nth)).unwrap();
+            cluster.fleet.servers[nth].take_back(SKIP);
         }
         cluster
+    }
+
+    fn marker(&self, nth: usize) -> std::path::PathBuf {
+        self.fleet.servers[nth].data().join("peers-checked")
     }
 
     /// Afterwards, every member takes a write.
     async fn restart(&mut self, nth: usize) {
         self.fleet.stop(nth).await;
+        self.start(nth).await;
+    }
+
+    async fn start(&mut self, nth: usize) {
         self.fleet.start(&[nth]).await;
         for through in 0..3 {
             self.fleet.put(through, "key", "value").await;
@@ -95,36 +98,33 @@ async fn a_new_cluster_refuses_a_certificate_for_another_host() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upgrade_with_fitting_certificates_enforces_the_check_for_good() {
-    let mut cluster = Cluster::upgraded(HERE).await;
+async fn an_unchecked_member_with_a_fitting_certificate_starts_and_checks_its_callers() {
+    let mut cluster = Cluster::unchecked(HERE).await;
     for nth in 0..3 {
-        cluster.fleet.servers[nth].await_line(ENFORCED).await;
+        cluster.restart(nth).await;
+        assert!(cluster.marker(nth).exists());
         assert!(!cluster.admits(nth, &[ELSEWHERE]).await);
     }
-
-    // A second trial would not end while a member is away.
-    cluster.fleet.servers[2].kill();
-    cluster.fleet.servers[0].kill();
-    cluster.fleet.start(&[0]).await;
-    assert!(!cluster.admits(0, &[ELSEWHERE]).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upgrade_with_certificates_for_other_hosts_keeps_the_cluster_and_warns() {
-    let mut cluster = Cluster::upgraded(ELSEWHERE).await;
-    for server in &cluster.fleet.servers {
-        server.await_line(SUSPENDED).await;
-    }
-    let status = async || {
-        let shown = tokio::task::block_in_place(|| cluster.fleet.servers[0].run("status"))?;
-        if shown.contains(ELSEWHERE) { Ok(()) } else { Err(shown) }
-    };
-    eventually(status).await;
-    cluster.restart(0).await;
+async fn an_unchecked_member_with_a_certificate_for_another_host_refuses_to_start_and_both_remedies_work() {
+    let mut cluster = Cluster::unchecked(ELSEWHERE).await;
+    cluster.fleet.stop(0).await;
 
+    let server = &mut cluster.fleet.servers[0];
+    server.spawn();
+    assert!(server.answers_or_ends().await.is_some_and(|status| status.code() == Some(1)), "{}", server.log());
+    let log = server.log();
+    assert!(["would refuse this one", ELSEWHERE, SKIP].iter().all(|part| log.contains(part)), "{log}");
+    assert!(!cluster.marker(0).exists());
+
+    cluster.fleet.servers[0].give(&[SKIP]);
+    cluster.start(0).await;
+
+    // The running members read their new certificates.
     cluster.call_as(HERE);
-    cluster.restart(0).await;
-    cluster.fleet.servers[0].await_line(ENFORCED).await;
-    assert!(!cluster.admits(0, &[ELSEWHERE]).await);
+    cluster.restart(1).await;
+    assert!(!cluster.admits(1, &[ELSEWHERE]).await);
     cluster.fleet.check_equal(&[0, 1, 2]).await;
 }

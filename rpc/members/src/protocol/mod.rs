@@ -46,10 +46,10 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Serialize, Deserialize)]
 pub enum PeerQuestion {
-    /// Raft's messages follow. The answers are signs of life, for a sender with a claim, and a refusal.
+    /// Raft's messages follow. The answers are signs of life, and a refusal.
     Messages,
     Members,
-    /// A snapshot: its `LogPoint`, then its chunks. A sender with a claim gets signs of life in each pause.
+    /// A snapshot: its `LogPoint`, then its chunks. The sender gets signs of life in each pause.
     State,
     Change(MemberId, MemberChange),
     Renew(LeaseId),
@@ -58,9 +58,9 @@ pub enum PeerQuestion {
     Token(String),
     /// The hash of the keys at a revision.
     Hash(i64),
-    /// Takes forgotten versions out of the files. A release without this question ends the request.
+    /// Takes forgotten versions out of the files.
     Erase,
-    /// Measures a round trip, and asks for the receiver's `ProbeReport`.
+    /// Not asked or answered any more. It keeps the numbers of the later questions.
     Probe,
     /// The receiver cannot call the sender, and is to send raft's messages in the answer, as `PeerAnswer::Messages`.
     Collect(Lane),
@@ -80,7 +80,7 @@ pub enum PeerQuestion {
     Rejoin(RejoinQuestion),
     /// About the backup in a bucket.
     Backup(BackupQuestion),
-    /// The requests and watches that the receiver serves. A release without this question ends the request.
+    /// As `Probe`.
     Traffic,
     /// The receiver's row in the web UI.
     Condition,
@@ -88,9 +88,9 @@ pub enum PeerQuestion {
     Leave(MemberId),
     /// Where the terms of the receiver's log ended.
     Terms,
-    /// Like `Traffic`, with the rate of conflicts beside each row.
+    /// The requests and watches that the receiver serves, with the rate of conflicts beside each row.
     TrafficAndConflicts,
-    /// Like `Probe`, with the receiver's health and incarnation.
+    /// Measures a round trip, and asks for the receiver's `ProbeReport`, health and incarnation.
     Health,
     /// Like `RenewFor`, after the receiver has caught up, and with its revision.
     RenewWithRevision(Caller, LeaseId),
@@ -122,6 +122,7 @@ pub enum PeerAnswer {
     Hash(KeysHash),
     /// The files that were not erased, each with the reason.
     Erased(Vec<String>),
+    /// Not sent any more. It keeps the numbers of the later answers.
     Probed(ProbeReport),
     Messages(Vec<PeerMessage>),
     Compared(StateAnswer),
@@ -131,6 +132,7 @@ pub enum PeerAnswer {
     Adoption(AdoptionState),
     Rejoin(RejoinAnswer),
     Backup(BackupAnswer),
+    /// As `Probed`.
     Traffic(Vec<KeyTraffic>),
     Condition(MemberCondition),
     LeaveGranted,

@@ -109,8 +109,6 @@ impl Membership {
                 if table.own.free_space != FreeSpace::Enough {
                     self.peers.hasten_probes();
                 }
-                let are_all_recent = table.peers.keys().all(|id| self.peers.takes_several_frames(*id));
-                self.handle.allow_several_frames(are_all_recent);
                 let absent = table.peers.iter().filter(|(_, health)| matches!(health, PeerHealth::Absent));
                 self.handle.set_absent(absent.map(|(id, _)| *id).collect());
                 rules.tick(self.started.elapsed(), election, table)

@@ -18,7 +18,6 @@ pub(super) mod gate;
 pub(super) mod growth;
 mod hash_comparison;
 mod health;
-pub(super) mod host_trial;
 mod lease_checkpoints;
 mod lease_grace;
 mod leave;

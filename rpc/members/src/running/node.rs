@@ -317,7 +317,7 @@ impl Node {
     /// Resolves when the server cannot go on as what it is.
     pub async fn departed(&self) -> Departure {
         match self {
-            Node::Single(single) => Departure::Failed(single.displaced().await),
+            Node::Single(single) => Departure::Diverged(single.displaced().await),
             Node::Member(member) => member.departed().await,
         }
     }

@@ -51,11 +51,7 @@ impl PeerHandler for Membership {
         } else if self.give_way_to_successor(&greeting).await {
             Some(PeerRefusal::Stranger)
         } else {
-            self.refusal_of_identity(&greeting).or_else(|| {
-                // Before the call counts, so that the trial cannot end without it.
-                self.try_host_of_member(&extensions);
-                self.peers.admit(&greeting)
-            })
+            self.refusal(&greeting)
         };
         match (refusal, question) {
             (Some(refusal), _) => packet(&PeerAnswer::Refused(refusal)).into(),
@@ -90,7 +86,7 @@ impl PeerHandler for Membership {
         if self.was_always_alone()
             && let Some(why) = self.served.hear_etcd(caller, settings.initial_member_id(&settings.peer_urls))
         {
-            self.handle.depart(Departure::Failed(why));
+            self.handle.depart(Departure::Diverged(why));
         }
     }
 }
@@ -108,17 +104,13 @@ impl Membership {
         }
         let served = Arc::clone(&self.served);
         if let Ok(Some(why)) = tokio::task::spawn_blocking(move || served.hear_other_cluster(&greeting)).await {
-            self.handle.depart(Departure::Failed(why));
+            self.handle.depart(Departure::Diverged(why));
         }
     }
 
     fn refusal(&self, greeting: &PeerGreeting) -> Option<PeerRefusal> {
-        self.refusal_of_identity(greeting).or_else(|| self.peers.admit(greeting))
-    }
-
-    fn refusal_of_identity(&self, greeting: &PeerGreeting) -> Option<PeerRefusal> {
         let heard = self.peers.known().get(&greeting.from).and_then(|known| Some(known.greeting.as_ref()?.directory));
-        self.peers.own.refusal_of(greeting, &self.view().table, heard)
+        self.peers.own.refusal_of(greeting, &self.view().table, heard).or_else(|| self.peers.admit(greeting))
     }
 
     /// Gives signs of life while it listens, so that the sender notices a connection that has died in silence.

@@ -30,11 +30,6 @@ pub(crate) fn start(member: &Arc<Membership>, fs: &Arc<dyn FileSystem>, sockets:
     tasks.spawn(own().claim_vote());
     tasks.spawn(expire_remains(Arc::clone(fs), own()));
     tasks.spawn(report_diverged(Arc::clone(fs), member.dir.clone(), Arc::clone(&member.peers.metrics)));
-    if member.is_on_host_trial() {
-        tasks.spawn(own().end_host_trial());
-    } else {
-        member.rule_out_host_trials();
-    }
     if settings.checkpoints_leases {
         tasks.spawn(own().checkpoint_leases());
     } else {

@@ -18,6 +18,7 @@ use super::bootstrap::{
     Bootstrap, Inquiry, OpenRecords, begin_force, check_alone, end_force, is_force_spent, refuse_if_quorum_answers,
 };
 use super::opening::{Opening, report_upgrades};
+use super::own_certificate;
 use super::progress::StartStage;
 use crate::marker_file::MarkerFile;
 use crate::running::displacement::ServedKeyspace;
@@ -145,6 +146,7 @@ pub(crate) fn serve(
         info!(address = %listener.endpoint(), member = format_args!("{:x}", node.id.0), name, "waiting for a majority of members");
     }
 
+    own_certificate::mark_checked(&dir);
     tasks::start(&member, &environment.fs, listeners);
     Ok(member)
 }

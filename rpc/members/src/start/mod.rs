@@ -16,6 +16,7 @@ mod listed_etcd;
 mod member;
 mod new_entries;
 pub mod opening;
+mod own_certificate;
 pub mod progress;
 pub(super) mod rejoin;
 pub(super) mod remains;

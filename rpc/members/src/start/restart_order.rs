@@ -25,6 +25,9 @@ pub struct RestartOrder {
     pub defect: Defect,
     /// One line.
     pub reason: String,
+    /// True if the directory may have writes that its cluster lacks.
+    #[serde(default)]
+    pub has_diverged: bool,
     /// The restarts in a row, this one included.
     pub restarts: u32,
     /// The peer URLs that other members named in their calls. They may be newer than this member's table.
@@ -35,7 +38,7 @@ impl RestartOrder {
     pub const VARIABLE: &str = "STERNPOST_RESTART";
 
     pub fn new(defect: Defect, reason: impl ToString) -> RestartOrder {
-        RestartOrder { defect, reason: reason.to_string(), restarts: 1, heard_urls: Vec::new() }
+        RestartOrder { defect, reason: reason.to_string(), has_diverged: false, restarts: 1, heard_urls: Vec::new() }
     }
 
     /// `None` unless this process has replaced a member with a defect.
@@ -76,6 +79,7 @@ impl NodeFlags {
             }
             _ => return None,
         };
+        order.has_diverged = matches!(end, StartError::Departed(Departure::Diverged(_)));
         if let Some(member) = member {
             let known = member.peers.known();
             order.heard_urls =
@@ -103,7 +107,7 @@ fn reason_of(departure: &Departure) -> String {
     match departure {
         Departure::Removed => "its member was removed".to_owned(),
         Departure::Forgetful => "it lacks what its member has confirmed".to_owned(),
-        Departure::Behind | Departure::Failed(_) => departure.to_string(),
+        Departure::Behind | Departure::Diverged(_) | Departure::Failed(_) => departure.to_string(),
     }
 }
 

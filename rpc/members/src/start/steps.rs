@@ -17,10 +17,9 @@ use super::bootstrap::{Bootstrap, is_force_spent};
 use super::member::{self, LockedMember};
 use super::new_entries::NewEntries;
 use super::opening::Opening;
-use super::rejoin;
 use super::restart_order::RestartOrder;
+use super::{own_certificate, rejoin};
 use crate::marker_file::MarkerFile;
-use crate::running::host_trial;
 use crate::running::node::Node;
 use crate::running::peer_port::PeerPort;
 use crate::settings::{MemberEntry, MemberSettings, NodeFlags};
@@ -124,10 +123,6 @@ impl<'a> Start<'a> {
         let before = inspect(fs.as_ref(), &dir);
         let new_entries = NewEntries::missing_in(fs.as_ref(), &dir);
 
-        if let (Contents::Member, Ok(settings)) = (&before.contents, &self.flags.member) {
-            host_trial::begin_if_due(settings, &locate(fs.as_ref(), &dir));
-        }
-
         self.take_steps(row, &before.contents).inspect_err(|error| {
             if matches!(error, StartError::CannotJoin(_)) {
                 new_entries.remove(fs.as_ref());
@@ -160,10 +155,15 @@ impl<'a> Start<'a> {
                 }
                 StartStep::Serve => {
                     let settings = self.flags.member.map_err(StartError::Refused)?;
-                    let locked = self.locked.expect("OpenLog has run");
+                    let locked = self.locked.expect("OpenWal has run");
                     // Raft's log has the peer URLs from here on.
                     MarkerFile(Entry::OwnMember).remove(&self.opening.dir)?;
                     return member::serve(self.opening, settings, locked).map(Node::Member);
+                }
+                StartStep::OpenWal if *found == Contents::Member => {
+                    self.take(step, &state)?;
+                    let records = &self.locked.as_ref().expect("OpenWal has run").records;
+                    own_certificate::check_once(member_settings(&mut self.flags)?, records, &self.opening.dir)?;
                 }
                 _ => self.take(step, &state)?,
             }
@@ -245,7 +245,7 @@ impl<'a> Start<'a> {
                 let progress = &opening.progress;
                 let metrics = &opening.state.metrics;
                 let settings = member_settings(&mut self.flags)?;
-                let records = &mut self.locked.as_mut().expect("OpenLog has run").records;
+                let records = &mut self.locked.as_mut().expect("OpenWal has run").records;
                 Bootstrap { records, dir, settings, progress, metrics }.run(step)?;
             }
             StartStep::ServeAlone | StartStep::Serve => unreachable!("`run` takes the last step"),

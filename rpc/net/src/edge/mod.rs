@@ -59,14 +59,14 @@ pub use limits::Limits;
 pub use listen::{Listener, bind};
 pub use origins::{WebSettings, authority, host_name};
 pub use poll_cycle::PollCycle;
-pub use resolver::connect;
+pub use resolver::{connect, is_unknown_host};
 pub use router::{Admission, Grpc};
 pub use router::{ConnectionBudgets, ServerRoutes};
 pub use sender::{ClientAddress, ReachedAddress, origin_of};
 pub use serve::{ServingEnds, SharedListener, serve, serve_shared};
 pub use tls::{
-    Allowed, CertificateExpiry, CertificateRole, ClientCertificates, ClientName, DialledStream, ExpiryStage, HostCheck,
-    LoadedCertificates, Named, PeerTrust, SelfSigned, Tls, TlsSettings, Versions, suites,
+    Allowed, CertificateExpiry, CertificateRole, ClientCertificates, ClientName, DialledStream, ExpiryStage,
+    LoadedCertificates, Named, PeerTrust, SelfSigned, Tls, TlsSettings, Versions, WrongHost, suites,
 };
 pub use unauthenticated::{LoginCheck, Logins};
 pub use unknown::Methods;

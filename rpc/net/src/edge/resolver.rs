@@ -8,6 +8,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
+use dns_lookup::LookupErrorKind;
 use parking_lot::Mutex;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, watch};
@@ -50,6 +51,13 @@ pub async fn connect(host: &str, port: u16, source: Option<IpAddr>, limit: Durat
         (Err(_), Some(why)) => Err(io::Error::other(format!("{host} does not resolve: {why}"))),
         (outcome, _) => outcome.inspect(|stream| name.send_modify(|known| known.worked = stream.peer_addr().ok())),
     }
+}
+
+/// True if the resolver says that the host has no address; false also if the resolver does not answer.
+pub async fn is_unknown_host(host: &str) -> bool {
+    let host = host.to_owned();
+    let failure = tokio::task::spawn_blocking(move || dns_lookup::lookup_host(&host).err().map(|error| error.kind()));
+    matches!(failure.await, Ok(Some(LookupErrorKind::NoName | LookupErrorKind::NoData)))
 }
 
 /// Waits for the running lookup; only briefly if an earlier one has answered.

@@ -26,7 +26,7 @@ const CORRUPT: u8 = 2;
 /// Since format 2.
 const NO_SPACE_BY_ITSELF: u8 = 3;
 
-/// The flags of a lease. Release 0.5.0 reads either as `RENEWED`, which gives the lease its TTL as that release would.
+/// The flags of a lease.
 const RENEWED: u8 = 1;
 const EXPIRING: u8 = 2;
 

@@ -32,14 +32,12 @@ impl LocalWal {
     }
 
     /// True if the next append replaces a long segment or deletes long spare files, because the load is over.
-    #[doc(hidden)]
     pub fn awaits_shortening(&self) -> bool {
         let active = self.segments.last().map(|active| active.header.len);
         self.spares.iter().map(|spare| spare.len).chain(active).any(|len| self.is_outgrown(len))
     }
 
     /// The position before which to trim, so that the long segments of a past load go; `None` if there are none.
-    #[doc(hidden)]
     pub fn end_of_long_segments(&self) -> Option<Position> {
         let mut with_next = self.segments.iter().zip(self.segments.iter().skip(1));
         with_next.rfind(|(segment, _)| self.is_outgrown(segment.header.len)).map(|(_, next)| next.header.first)

@@ -20,20 +20,17 @@ const COPY_BYTES: u64 = 1 << 20;
 
 impl LocalWal {
     /// True if the next append will check the files. An idle owner should append a frame then.
-    #[doc(hidden)]
     pub fn is_suspect(&self) -> bool {
         self.files.is_suspect()
     }
 
     /// True while appends answer `Full` because a segment has lost frames.
-    #[doc(hidden)]
     pub fn is_cut(&self) -> bool {
         self.files.is_cut()
     }
 
     /// Continues a cut log in a new segment, with space for a frame of `len` bytes. False if that is not possible now.
     /// The caller gives up all earlier frames, and trims them once it has appended what replaces them.
-    #[doc(hidden)]
     pub fn begin_anew(&mut self, len: usize, digest: Digest) -> Result<bool, Error> {
         assert!(self.is_cut(), "only a cut log begins anew");
         self.check_directory()?;

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use rpc_net::edge::member_url::MemberUrl;
+use rpc_net::edge::{host_name, is_unknown_host};
 use storage::MemberId;
 use tokio::time::sleep;
 
@@ -67,7 +68,7 @@ impl Resize {
         let begun = Instant::now();
         while begun.elapsed() < ABSENT_AFTER {
             for url in self.members.values().flatten().filter_map(|url| MemberUrl::parse(url)) {
-                if tokio::net::lookup_host(url.address).await.err().is_none_or(|error| !is_unknown_name(&error)) {
+                if !is_unknown_host(host_name(url.address)).await {
                     return false;
                 }
             }
@@ -188,11 +189,6 @@ impl Resize {
         });
         2 * votes.count() > self.members.len()
     }
-}
-
-/// False if the resolver did not answer. The system tells the two apart only in words: these are glibc's and musl's.
-fn is_unknown_name(error: &std::io::Error) -> bool {
-    !["Temporary failure", "Try again"].iter().any(|words| error.to_string().contains(words))
 }
 
 fn is_voter(cluster: &ClusterReport, id: MemberId) -> bool {

@@ -45,7 +45,7 @@ pub(crate) fn replace(
     let _lock = lock.map_err(|error| Error::io(format!("lock {}", dir.display()), &error))?;
 
     // The marker file keeps the files from expiring. A full volume may have refused it before the restart.
-    if order.reason.starts_with(StartBan::DIVERGED) && !state.has_lost_log {
+    if order.has_diverged && !state.has_lost_log {
         StartBan::impose(environment.fs.as_ref(), dir, &order.reason)?;
     }
 

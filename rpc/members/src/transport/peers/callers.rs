@@ -32,13 +32,8 @@ impl Peers {
         (is_fresh && is_other && caller.incarnation.is_some()).then_some(PeerRefusal::Duplicate)
     }
 
-    /// True if a member has called this process.
-    pub(crate) fn has_called(&self, id: MemberId) -> bool {
-        self.known().get(&id).is_some_and(|known| !known.callers.is_empty())
-    }
-
     /// The grace period for leases that a member has announced. `None` unless the same process has answered the last
-    /// probe: a member that restarts may have other flags, or another release.
+    /// probe: a member that restarts may have other flags.
     pub(crate) fn lease_grace_of(&self, id: MemberId) -> Option<Duration> {
         let known = self.known();
         let known = known.get(&id)?;

@@ -60,8 +60,6 @@ pub(crate) struct KnownPeer {
     probed: Option<Instant>,
     /// The answer to the last probe.
     answer: Probed,
-    /// The last probe that it answered showed a release that reports no health.
-    is_old_release: bool,
     /// The last prompt answer showed another time than that of this machine.
     has_other_time: bool,
     /// Ends the pause between two probes.

@@ -187,9 +187,6 @@ impl Peers {
         // The connection may lead to whoever has got the member's old address.
         known.questions.take_if(|_| failure.is_some());
         known.silent_since = failure.is_some().then(|| known.silent_since.unwrap_or(begun));
-        if failure.is_none() {
-            known.is_old_release = probed.health.is_none();
-        }
         known.probe_failure = failure;
         known.probed = Some(begun);
         known.answer = probed;
@@ -210,11 +207,6 @@ impl Peers {
         if has_other_time && !had_other_time {
             warn!(member = %self.label(id), apart_ms, "the clock of a member differs");
         }
-    }
-
-    /// False before the first probe, and if the last answer came from a release that may end at a frame out of order.
-    pub(crate) fn takes_several_frames(&self, id: MemberId) -> bool {
-        self.known().get(&id).is_some_and(|known| known.probed.is_some() && !known.is_old_release)
     }
 
     async fn ask_for_health(&self, id: MemberId) -> Result<Probed, DialError> {

@@ -53,7 +53,7 @@ fn clients(dir: &Path, ca: &TestCa, allowed: Allowed, names_the_user: bool) -> C
     let (trusted_ca_file, list) = (dir.join("ca"), dir.join("list"));
     fs::write(&trusted_ca_file, &ca.pem).expect("a file");
     fs::write(&list, ca.revoke(&[7])).expect("a file");
-    ClientCertificates { trusted_ca_file, crl_file: Some(list), allowed, names_the_user, host_check: None }
+    ClientCertificates { trusted_ca_file, crl_file: Some(list), allowed, names_the_user, checks_host: false }
 }
 
 #[tokio::test]

@@ -14,9 +14,11 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use super::host_check;
 use super::name::{ClientName, common_name};
 use super::refusals::{explained, refused};
 use super::reload::Tls;
+use crate::edge::resolver::SystemNames;
 use crate::threads::on_own_thread;
 
 /// Limits the handshakes that check the files at the same time.
@@ -58,9 +60,12 @@ impl Tls {
     }
 
     async fn check_host(&self, certificate: &CertificateDer<'_>, from: SocketAddr) -> io::Result<()> {
-        let Some(check) = self.settings.host_check() else { return Ok(()) };
+        if !self.settings.checks_hosts() {
+            return Ok(());
+        }
+
         let hosts = ParsedCertificate::parse(certificate).map_err(refused)?.hosts();
-        check.admit(hosts, from).await.map_err(refused)
+        host_check::verify(&hosts, from.ip(), &SystemNames).await.map_err(refused)
     }
 
     /// Checks the files. A slow file system must not lock anybody out: after `time_limit`, the loaded configuration

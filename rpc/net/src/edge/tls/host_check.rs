@@ -1,127 +1,37 @@
-//! Refuses a caller at the peer URLs whose certificate is for another host. After an upgrade, it may only report it.
+//! Refuses a caller at the peer URLs whose certificate is for another host, and tells a member if it is such a caller.
 
-use std::collections::VecDeque;
-use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::time::Duration;
 
-use certificates::CertifiedHosts;
-use parking_lot::Mutex;
-use tokio::time::{sleep, timeout};
-use tracing::warn;
+use certificates::{CertifiedHosts, ParsedCertificate};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::caller_host::fits;
-use crate::edge::resolver::SystemNames;
+use super::peer_trust::PeerTrust;
+use crate::edge::resolver::{NameService, SystemNames};
 
 /// A name that has not led to the caller by then does not count.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
-/// On trial, a name gets a minute to lead to the caller: a new pod calls before the caches of DNS have its address.
-const TRIAL_LOOKUPS: usize = 12;
-const TRIAL_PAUSE: Duration = Duration::from_secs(5);
-/// On trial, so many of the latest connections are remembered until a member greets on them.
-const UNVERIFIED_MAX: usize = 1024;
+/// A member's own name gets so long to lead to it: a new pod starts before the caches of DNS have its address.
+const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(60);
+const OWN_NAME_PAUSE: Duration = Duration::from_secs(5);
+/// Any port selects the route to a host.
+const DISCARD_PORT: u16 = 9;
 
-/// The check of one server, through all phases of its life. It is enforced by default.
-#[derive(Debug, Default)]
-pub struct HostCheck(Mutex<Mode>);
-
-#[derive(Debug, Default)]
-enum Mode {
-    #[default]
-    Enforced,
-    /// Every caller is admitted, and members are verified afterwards. `undecided` verdicts are still open.
-    OnTrial { unverified: VecDeque<(SocketAddr, CertifiedHosts)>, undecided: usize },
-    /// A member has failed the trial, and the cluster may depend on it.
-    Suspended(WrongHost),
-}
-
+/// A certificate that is not for the address of its caller.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "a certificate for {hosts:?} calls the peer URL from {address}; issue one for that address, give the caller \
      --set-member-localaddr if it has several, or set --peer-skip-client-san-verification"
 )]
-pub(super) struct WrongHost {
+pub struct WrongHost {
     hosts: Vec<String>,
     address: IpAddr,
 }
 
-impl HostCheck {
-    /// Refuses nobody until `end_trial` succeeds.
-    pub fn begin_trial(&self) {
-        *self.0.lock() = Mode::OnTrial { unverified: VecDeque::new(), undecided: 0 };
-    }
-
-    /// Enforces the check if every member so far has passed it.
-    pub fn end_trial(&self) {
-        let mut mode = self.0.lock();
-        if matches!(*mode, Mode::OnTrial { undecided: 0, .. }) {
-            *mode = Mode::Enforced;
-        }
-    }
-
-    pub fn is_enforced(&self) -> bool {
-        matches!(*self.0.lock(), Mode::Enforced)
-    }
-
-    /// One line, if the trial has failed.
-    pub(super) fn problem(&self) -> Option<String> {
-        match &*self.0.lock() {
-            Mode::Suspended(wrong) => Some(suspension(wrong)),
-            Mode::Enforced | Mode::OnTrial { .. } => None,
-        }
-    }
-
-    pub(super) async fn admit(&self, hosts: CertifiedHosts, from: SocketAddr) -> Result<(), WrongHost> {
-        match &mut *self.0.lock() {
-            Mode::Enforced => {}
-            Mode::Suspended(_) => return Ok(()),
-            Mode::OnTrial { unverified, .. } => {
-                unverified.push_front((from, hosts));
-                unverified.truncate(UNVERIFIED_MAX);
-                return Ok(());
-            }
-        }
-        verify(&hosts, from.ip()).await
-    }
-
-    /// Lets a connection count for the trial. A connection that is no member's must not, or one call would keep the
-    /// check off.
-    pub fn record_member(self: &Arc<Self>, from: SocketAddr) {
-        let Mode::OnTrial { unverified, undecided } = &mut *self.0.lock() else { return };
-        let index = unverified.iter().position(|(known, _)| *known == from);
-        let Some((_, hosts)) = index.and_then(|index| unverified.remove(index)) else { return };
-
-        *undecided += 1;
-        // A slow name server must not delay a caller that is admitted anyway.
-        let check = Arc::clone(self);
-        tokio::spawn(async move { check.record(verify_with_retries(hosts, from.ip()).await) });
-    }
-
-    fn record(&self, verdict: Result<(), WrongHost>) {
-        let mut mode = self.0.lock();
-        let Mode::OnTrial { undecided, .. } = &mut *mode else { return };
-        *undecided = undecided.saturating_sub(1);
-
-        if let Err(wrong) = verdict {
-            warn!("{}", suspension(&wrong));
-            *mode = Mode::Suspended(wrong);
-        }
-    }
-}
-
-async fn verify_with_retries(hosts: CertifiedHosts, address: IpAddr) -> Result<(), WrongHost> {
-    for _ in 0..TRIAL_LOOKUPS {
-        match verify(&hosts, address).await {
-            Err(_) if !hosts.names.is_empty() => sleep(TRIAL_PAUSE).await,
-            verdict => return verdict,
-        }
-    }
-    verify(&hosts, address).await
-}
-
-async fn verify(hosts: &CertifiedHosts, address: IpAddr) -> Result<(), WrongHost> {
+pub(super) async fn verify(hosts: &CertifiedHosts, address: IpAddr, names: &impl NameService) -> Result<(), WrongHost> {
     let address = address.to_canonical();
-    if timeout(LOOKUP_TIMEOUT, fits(hosts, address, &SystemNames)).await == Ok(true) {
+    if timeout(LOOKUP_TIMEOUT, fits(hosts, address, names)).await == Ok(true) {
         return Ok(());
     }
 
@@ -129,36 +39,89 @@ async fn verify(hosts: &CertifiedHosts, address: IpAddr) -> Result<(), WrongHost
     Err(WrongHost { hosts, address })
 }
 
-fn suspension(wrong: &WrongHost) -> String {
-    format!("certificates for other hosts are still admitted, because {wrong}; then restart this member")
+impl PeerTrust {
+    /// Checks this member's certificate as the member at `peer_host` will, if this member checks its own callers.
+    /// `own_hosts` are those of its peer URLs. Calls nobody, and passes if there is no route to that host.
+    pub async fn check_own_host(&self, own_hosts: &[&str], peer_host: &str) -> Result<(), WrongHost> {
+        let Some(hosts) = self.hosts_to_check() else { return Ok(()) };
+        let peers = timeout(LOOKUP_TIMEOUT, SystemNames.addresses_of(peer_host)).await.unwrap_or_default();
+        let sources: Vec<IpAddr> = peers.into_iter().filter_map(|peer| source_towards(peer, self.source)).collect();
+
+        let deadline = Instant::now() + OWN_NAME_TIMEOUT;
+        loop {
+            let mut verdict = Ok(());
+            for source in &sources {
+                verdict = verify(&hosts, *source, &NamesAtPeer { own_hosts }).await;
+                if verdict.is_ok() {
+                    break;
+                }
+            }
+            if verdict.is_ok() || hosts.names.is_empty() || Instant::now() >= deadline {
+                return verdict;
+            }
+            sleep(OWN_NAME_PAUSE).await;
+        }
+    }
+
+    /// The hosts in the certificate with which this member calls; `None` without the check.
+    fn hosts_to_check(&self) -> Option<CertifiedHosts> {
+        let rules = self.rules.as_ref()?;
+        if !rules.settings.checks_hosts() {
+            return None;
+        }
+
+        let loaded = rules.loaded.borrow();
+        Some(ParsedCertificate::parse(loaded.caller.cert.first()?).ok()?.hosts())
+    }
+}
+
+/// The address from which `resolver::connect` would call `peer`. Connecting a UDP socket selects it, and sends nothing.
+fn source_towards(peer: IpAddr, wanted: Option<IpAddr>) -> Option<IpAddr> {
+    let any: IpAddr = if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let source = match wanted {
+        Some(wanted) if wanted.is_ipv4() == peer.is_ipv4() && (!wanted.is_loopback() || peer.is_loopback()) => wanted,
+        _ => any,
+    };
+
+    let socket = UdpSocket::bind((source, 0)).or_else(|_| UdpSocket::bind((any, 0))).ok()?;
+    socket.connect((peer, DISCARD_PORT)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+/// The names as another member sees them. It has dialled this one, which counts for a wildcard.
+struct NamesAtPeer<'a> {
+    own_hosts: &'a [&'a str],
+}
+
+impl NameService for NamesAtPeer<'_> {
+    async fn addresses_of(&self, host: &str) -> Vec<IpAddr> {
+        SystemNames.addresses_of(host).await
+    }
+
+    async fn name_of(&self, address: IpAddr) -> Option<String> {
+        SystemNames.name_of(address).await
+    }
+
+    fn dialled(&self) -> Vec<String> {
+        self.own_hosts.iter().map(|host| (*host).to_owned()).collect()
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
-
     use super::*;
 
     #[tokio::test]
     async fn the_system_resolves_the_name_of_a_caller_at_a_socket_for_both_families() {
         let hosts = CertifiedHosts { names: vec!["localhost".to_owned()], ..CertifiedHosts::default() };
-        verify(&hosts, Ipv4Addr::LOCALHOST.to_ipv6_mapped().into()).await.expect("it is that host");
+        verify(&hosts, Ipv4Addr::LOCALHOST.to_ipv6_mapped().into(), &SystemNames).await.expect("it is that host");
     }
 
-    #[tokio::test]
-    async fn a_trial_waits_for_the_verdicts_on_members_and_ignores_strangers() {
-        for is_member in [true, false] {
-            let check = Arc::new(HostCheck::default());
-            check.begin_trial();
-            let hosts = CertifiedHosts { addresses: vec![[192, 0, 2, 7].into()], ..CertifiedHosts::default() };
-            let from = (Ipv4Addr::LOCALHOST, 1).into();
-            check.admit(hosts, from).await.expect("it is on trial");
-            if is_member {
-                check.record_member(from);
-            }
-
-            check.end_trial();
-            assert_eq!(check.is_enforced(), !is_member);
+    #[test]
+    fn the_source_of_a_call_is_the_wanted_address_if_it_can_be() {
+        let peer = Ipv4Addr::LOCALHOST.into();
+        for (wanted, expected) in [("", "127.0.0.1"), ("127.0.0.9", "127.0.0.9"), ("::1", "127.0.0.1")] {
+            assert_eq!(source_towards(peer, wanted.parse().ok()), expected.parse().ok(), "{wanted}");
         }
     }
 }

@@ -33,7 +33,7 @@ mod verifier;
 pub use dialled::DialledStream;
 pub use expiry::{CertificateExpiry, CertificateRole, ExpiryStage, LoadedCertificates};
 pub use files::Named;
-pub use host_check::HostCheck;
+pub use host_check::WrongHost;
 pub use name::ClientName;
 pub use peer_trust::PeerTrust;
 pub(super) use refusals::log_failure;

@@ -77,8 +77,7 @@ impl Tls {
         let failures = self.failures.lock().clone();
         let loaded = Arc::clone(&self.loaded.borrow());
         let findings = self.self_check.lock().findings(&self.settings, &loaded);
-        let of_callers = self.settings.host_check().and_then(|check| check.problem());
-        failures.into_iter().map(describe).chain(findings).chain(of_callers).collect()
+        failures.into_iter().map(describe).chain(findings).collect()
     }
 
     pub(super) fn log_problems(&self) {

@@ -84,7 +84,7 @@ mod tests {
             crl_file: None,
             allowed: Allowed::Anyone,
             names_the_user: false,
-            host_check: None,
+            checks_host: false,
         };
         let settings = TlsSettings { flags: TlsSettings::PEER_FLAGS, clients: Some(peers), ..settings(dir.path()) };
         (dir, Tls::load(settings).expect("sound files"))

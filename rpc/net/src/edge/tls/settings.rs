@@ -1,13 +1,11 @@
 //! TLS settings: files, accepted clients, versions and cipher suites.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use rustls::SupportedCipherSuite;
 use rustls::pki_types::ServerName;
 
 use super::expiry::CertificateRole;
-use super::host_check::HostCheck;
 
 /// The values of the TLS flags.
 #[derive(Clone, Debug)]
@@ -67,9 +65,9 @@ impl TlsSettings {
         roles: [CertificateRole::Peer, CertificateRole::PeerCa],
     };
 
-    /// The comparison of callers' certificates with their addresses, if there is one.
-    pub fn host_check(&self) -> Option<&Arc<HostCheck>> {
-        self.clients.as_ref()?.host_check.as_ref()
+    /// True if a caller's certificate must be for the address that it calls from.
+    pub(super) fn checks_hosts(&self) -> bool {
+        self.clients.as_ref().is_some_and(|clients| clients.checks_host)
     }
 }
 
@@ -93,8 +91,8 @@ pub struct ClientCertificates {
     pub allowed: Allowed,
     /// True if its common name says who the client is.
     pub names_the_user: bool,
-    /// If set, its hosts are compared with the caller's address.
-    pub host_check: Option<Arc<HostCheck>>,
+    /// True if its hosts are compared with the caller's address.
+    pub checks_host: bool,
 }
 
 /// The accepted subjects of client certificates.

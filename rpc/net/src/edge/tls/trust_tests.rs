@@ -137,7 +137,7 @@ fn load(dir: &std::path::Path, ca: &TestCa, days: u64) -> Arc<Tls> {
         crl_file: None,
         allowed: Allowed::Anyone,
         names_the_user: true,
-        host_check: None,
+        checks_host: false,
     };
     Arc::new(Tls::load(TlsSettings { clients: Some(clients), ..settings(dir) }).expect("right files"))
 }
