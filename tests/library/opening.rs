@@ -53,7 +53,7 @@ fn the_default_options_fit_a_small_volume() {
 #[test]
 fn the_given_options_are_in_force() {
     let options = Options { quota_bytes: Some(5 << 20), ..Options::for_volume(0) };
-    assert_eq!(builder_on(&SimFs::new()).options(options).open().unwrap().data_limit().bytes, 5 << 20);
+    assert_eq!(builder_on(&SimFs::new()).options(options).open().unwrap().maintenance().data_limit().bytes, 5 << 20);
 }
 
 #[test]

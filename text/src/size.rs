@@ -32,8 +32,6 @@ pub fn text(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use bytesize::ByteSize;
-
     use super::*;
 
     #[test]

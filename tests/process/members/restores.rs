@@ -245,7 +245,7 @@ async fn a_restore_beyond_32_bits_names_the_flag_that_stays_below() {
     let smaller = restore(&file, &source.scratch().join("two"), &[flag]);
     assert!(!smaller.stderr.contains("32 bits"), "{smaller:?}");
     let [by_clock, smaller] = [by_clock, smaller].map(|ended| number(&ended.printed(), "revision"));
-    assert!(smaller <= i32::MAX.into() && by_clock < 100_000_000_000_000, "{smaller}, {by_clock}");
+    assert!(smaller <= i64::from(i32::MAX) && by_clock < 100_000_000_000_000, "{smaller}, {by_clock}");
 }
 
 #[test]

@@ -138,7 +138,9 @@ async fn the_ca_of_the_backup_has_its_metric_and_is_replaced_without_a_restart()
 async fn bucket_of(ca: &TestCa) -> (u16, watch::Receiver<Option<bool>>) {
     let pair = ca.server();
     let key = PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).unwrap();
-    let config = ServerConfig::builder().with_no_client_auth().with_single_cert(vec![pair.der()], key).unwrap();
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
+    let config = config.with_no_client_auth().with_single_cert(vec![pair.der()], key).unwrap();
     let acceptor = TlsAcceptor::from(Arc::new(config));
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -196,7 +196,7 @@ impl Accident {
         let has_mistake = |words: &&str| {
             let mut ranges = words.split(' ').next().unwrap().split(',').map(|range| range.split_once("..").unwrap());
             ranges.any(|(first, last)| {
-                let range = first.parse().unwrap()..=last.parse().unwrap();
+                let range = first.parse::<i64>().unwrap()..=last.parse().unwrap();
                 self.mistake.iter().any(|(revision, _)| range.contains(revision))
             })
         };
