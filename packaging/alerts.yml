@@ -3,7 +3,7 @@ groups:
   - name: sternpost
     rules:
       - alert: SternpostDataNearLimit
-        # Kept history does not count, because it yields to writes. A server before 0.4.0 does not report it.
+        # Kept history does not count, because it yields to writes.
         expr: |
           (etcd_mvcc_db_total_size_in_use_in_bytes - sternpost_history_kept_bytes or etcd_mvcc_db_total_size_in_use_in_bytes)
           / ignoring(limit) group_right sternpost_data_limit_bytes > 0.9
