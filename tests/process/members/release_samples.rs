@@ -138,12 +138,23 @@ async fn check_users(server: &Server, root: &mut Client) {
     check_refusal(stranger.get("colour", local()).await, "user name is empty");
 }
 
-async fn check_state(server: &Server) {
-    let mut root = log_in(server, "root", "secret").await;
+/// 0.1.0 had no users.
+async fn root_of(minor: u16, server: &Server) -> Client {
+    if minor == 1 {
+        Client::connect([server.url()], None).await.unwrap()
+    } else {
+        log_in(server, "root", "secret").await
+    }
+}
+
+async fn check_state(minor: u16, server: &Server) {
+    let mut root = root_of(minor, server).await;
     check_keys(&mut root).await;
     check_changes(&mut root).await;
     check_leases(&mut root).await;
-    check_users(server, &mut root).await;
+    if minor > 1 {
+        check_users(server, &mut root).await;
+    }
 }
 
 /// The first compaction was flushed, and the second was in the WAL alone.
@@ -167,16 +178,16 @@ fn verify_and_export(server: &Server) -> PathBuf {
     snapshot
 }
 
-async fn check_snapshot(snapshot: &Path) {
+async fn check_snapshot(minor: u16, snapshot: &Path) {
     let mut server = Server::prepare(FLAGS);
     sternpost("import etcd --data-dir").arg(server.data()).arg(snapshot).run().printed();
     server.start_again().await;
-    check_state(&server).await;
+    check_state(minor, &server).await;
 }
 
 async fn check_servers(minor: u16, servers: &mut [Server]) {
     let snapshots: Vec<_> = servers.iter().map(verify_and_export).collect();
-    check_snapshot(&snapshots[0]).await;
+    check_snapshot(minor, &snapshots[0]).await;
 
     // The first start converts the directory, and the second reads what the first has stored.
     for _ in 0..2 {
@@ -186,12 +197,12 @@ async fn check_servers(minor: u16, servers: &mut [Server]) {
         }
 
         for server in servers.iter() {
-            check_state(server).await;
+            check_state(minor, server).await;
             // 0.1.0 kept no history.
             if minor > 1 {
                 check_kept_history(server).await;
             }
-            let mut root = log_in(server, "root", "secret").await;
+            let mut root = root_of(minor, server).await;
             assert_eq!(eventually(async || root.member_list().await).await.members().len(), servers.len());
         }
 
@@ -242,6 +253,11 @@ macro_rules! releases {
 }
 
 releases! {
+    the_directory_of_0_1_0_opens_whole: 1,
+    the_directories_of_0_2_0_open_whole: 2,
+    the_directories_of_0_3_0_open_whole: 3,
+    the_directories_of_0_4_0_open_whole: 4,
+    the_directories_of_0_5_0_open_whole: 5,
     the_directories_of_0_6_0_open_whole: 6,
     the_directories_of_0_7_0_open_whole: 7,
     the_directories_of_0_8_0_open_whole: 8,
