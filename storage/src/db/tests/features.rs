@@ -174,7 +174,10 @@ fn what_a_newer_release_wrote_is_refused_by_name_and_stays_unchanged() {
         directory.alter(row, payload);
         let before = directory.disk.contents("/data/base.redb");
         for error in [directory.open("/data").err(), directory.verify().err(), directory.salvage().err()] {
-            assert!(matches!(&error, Some(Error::Io { reason: said, .. }) if said.contains(reason)), "{error:?}");
+            assert!(
+                matches!(&error, Some(Error::NewerFormat { obstacle: said, .. }) if said.contains(reason)),
+                "{error:?}"
+            );
         }
         assert!(directory.disk.contents("/data/base.redb") == before, "{reason}");
     }
