@@ -165,7 +165,10 @@ impl Case<'_> {
     fn examine(&self, disk: &SimFs, rng: &mut Rng) -> Result<End, Wrong> {
         let before = disk.restart();
         let keyspace = match open(disk, self.clock, rng.number(), options()) {
-            Err(Error::Corrupt { .. } | Error::WalMismatch { .. } | Error::Io { .. }) => return Ok(End::Refused),
+            // A flipped bit in a format number looks like a newer format.
+            Err(Error::Corrupt { .. } | Error::WalMismatch { .. } | Error::Io { .. } | Error::NewerFormat { .. }) => {
+                return Ok(End::Refused);
+            }
             opened => opened?,
         };
         keyspace.hooks().rest();

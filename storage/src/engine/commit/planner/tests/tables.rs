@@ -98,7 +98,7 @@ fn a_frame_ends_at_the_first_command_that_passes_a_limit() {
         (vec![put("a"), sized("b", 5000), put("c")], "[a], [b], [c]"),
         (vec![keep("kept"), keep("kept"), keep("kept")], "[kept kept], [kept]"),
         (vec![delete("x"), put("a"), delete("y"), put("b")], "[-x a], [-y b]"),
-        (vec![put("a"), delete("z"), put("b")], "refuse -z: TooManyOps, [a b]"),
+        (vec![put("a"), delete("z"), put("b")], "refuse -z: DeletionTooLarge, [a b]"),
     ] {
         let mut bench = Bench::single();
         bench.run_with([sized("kept", 600)]);
@@ -303,10 +303,10 @@ fn a_member_lags_while_it_has_no_room_for_a_committed_frame() {
 
 #[test]
 fn a_frame_overlaps_only_with_plain_writes_on_a_slow_disk() {
-    const BEHIND: &str = "await Window";
+    const BEHIND: &str = "await InFlight";
     let many = || (0..COMMANDS_MAX).map(|_| put("b")).collect::<Vec<_>>();
     for (round_trip_ms, commands, actions) in [
-        (10, vec![put("b"), create(single("c"), "c")], "[b c!], await Window"),
+        (10, vec![put("b"), create(single("c"), "c")], "[b c!], await InFlight"),
         (2, vec![put("b")], BEHIND),
         (10, vec![put("b"), delete("x")], BEHIND),
         (10, vec![Command::Compact(1)], BEHIND),
@@ -315,7 +315,7 @@ fn a_frame_overlaps_only_with_plain_writes_on_a_slow_disk() {
         (10, many(), BEHIND),
     ] {
         let mut bench = Bench::member_after(round_trip_ms);
-        assert_eq!(bench.run_with([put("a")]), "[a], await Window");
+        assert_eq!(bench.run_with([put("a")]), "[a], await InFlight");
         bench.pass_ms(3);
         assert_eq!(bench.run_with(commands), actions);
 
@@ -328,10 +328,10 @@ fn a_frame_overlaps_only_with_plain_writes_on_a_slow_disk() {
 fn frames_in_flight_keep_their_distance_and_their_number() {
     let mut bench = Bench::member_after(10);
     bench.run_with([put("a")]);
-    assert_eq!(bench.run_with([put("b")]), "await Window");
+    assert_eq!(bench.run_with([put("b")]), "await InFlight");
     assert!(bench.timeout < Some(Duration::from_millis(3)));
     bench.pass_ms(3);
-    assert_eq!(bench.run_with([put("c")]), "[b c], await Window");
+    assert_eq!(bench.run_with([put("c")]), "[b c], await InFlight");
 
     for _ in 0..FRAMES_MAX {
         bench.pass_ms(3);
@@ -345,8 +345,8 @@ fn a_frame_that_has_waited_for_the_window_takes_the_commands_that_came_meanwhile
     let mut bench = Bench::member_after(10);
     bench.run_with([put("a")]);
     bench.pass_ms(3);
-    assert_eq!([bench.run_with([delete("x")]), bench.run_with([put("b")])], ["await Window"; 2]);
-    assert_eq!(bench.commit_all(), "follow, [-x b], await Window");
+    assert_eq!([bench.run_with([delete("x")]), bench.run_with([put("b")])], ["await InFlight"; 2]);
+    assert_eq!(bench.commit_all(), "follow, [-x b], await InFlight");
 }
 
 #[test]
@@ -358,9 +358,9 @@ fn a_timeout_repeats_the_oldest_frame_and_a_new_way_all() {
     }
 
     bench.pass_ms(1000);
-    assert_eq!([bench.run(), bench.run()], ["replace 1, await Window", "await Window"]);
+    assert_eq!([bench.run(), bench.run()], ["replace 1, await InFlight", "await InFlight"]);
     bench.peers().way.broken_links += 1;
-    assert_eq!([bench.run(), bench.run()], ["replace 3, await Window", "await Window"]);
+    assert_eq!([bench.run(), bench.run()], ["replace 3, await InFlight", "await InFlight"]);
 }
 
 #[test]
@@ -370,18 +370,18 @@ fn the_expiries_of_a_void_frame_are_due_again() {
     bench.commit_all();
     bench.pass_ms(10_000);
     drop(bench.send(put("given up")));
-    assert_eq!(bench.run(), "[given up expire1], await Window");
+    assert_eq!(bench.run(), "[given up expire1], await InFlight");
 
     bench.pass_ms(1000);
-    assert_eq!(bench.run(), "replace 1, await Window");
-    assert_eq!([bench.commit_all(), bench.run()], ["follow", "[expire1], await Window"]);
+    assert_eq!(bench.run(), "replace 1, await InFlight");
+    assert_eq!([bench.commit_all(), bench.run()], ["follow", "[expire1], await InFlight"]);
 }
 
 #[test]
 fn admission_counts_the_frames_in_flight() {
     let mut bench = Bench::member_after(10);
     (bench.store.space, bench.store.without_space) = (1000, Admission::Full(None));
-    assert_eq!(bench.run_with([sized("a", 600)]), "[a], await Window");
+    assert_eq!(bench.run_with([sized("a", 600)]), "[a], await InFlight");
     bench.pass_ms(3);
     assert_eq!(bench.run_with([sized("b", 600)]), "trim, refuse b: NoSpace");
 }
@@ -397,7 +397,7 @@ fn a_stop_finishes_all_work_unless_it_is_abrupt_or_a_frame_stays_away() {
     let mut bench = Bench::member_after(0);
     bench.store.status.end = Some(QueueEnd::Orderly);
     let mut replies = [bench.send(sized("a", 900)), bench.send(sized("b", 900))];
-    assert_eq!(bench.run(), "[a], await Window");
+    assert_eq!(bench.run(), "[a], await InFlight");
     bench.pass_ms(1000);
     assert_eq!(bench.run(), "stop(abrupt)");
 
