@@ -101,7 +101,7 @@ async fn sizes_are_summed_by_resource_namespace_and_prefix_from_memory_and_file(
         "pods=2,320 B,210 B",
         "nodes=1,50 B,0 B",
         "/app/users/=1,30 B,0 B",
-        "/app/gone/=0,0,31 B",
+        "/app/gone/=0,0 B,31 B",
         "(total)=5,800 B,241 B",
     ];
     assert_eq!(table.sizes(), by_resource);

@@ -53,11 +53,12 @@ pub(super) struct ResizeArgs {
     previous: Option<InitialCluster>,
 }
 
-/// A resize looks each host up, so it takes no sockets. An empty list would remove every member.
+/// A resize looks each host up, so it takes no sockets. An empty entry may be a script's unset variable, and
+/// would remove a member.
 fn member_list(text: &str) -> Result<InitialCluster, InitialClusterError> {
     let members = parse_initial_cluster(text)?;
-    if members.is_empty() {
-        return Err(InitialClusterError::NoPair(text.to_owned()));
+    if text.split(',').any(|entry| entry.trim().is_empty()) {
+        return Err(InitialClusterError::NoPair(String::new()));
     }
     if let Some(url) = members.values().flatten().find(|url| MemberUrl::parse(url).is_some_and(MemberUrl::is_unix)) {
         return Err(InitialClusterError::BadUrl(url.clone()));
