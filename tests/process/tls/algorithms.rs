@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kit::pki::{self, Pair, TestCa};
 use kit::support::program::{Run, sternpost};
@@ -13,12 +13,14 @@ use rustls::crypto::aws_lc_rs::{default_provider, kx_group};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
 use super::client::{Target, channel, key_exchange};
 use super::{Secured, get, write};
 use crate::configured::Running;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The key exchange of the next caller, with a server that offers what `provider` has.
 async fn key_exchange_of_caller(listener: &TcpListener, own: &Pair, provider: CryptoProvider) -> NamedGroup {
@@ -35,7 +37,7 @@ async fn key_exchange_of_caller(listener: &TcpListener, own: &Pair, provider: Cr
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), first_handshake).await.expect("a handshake")
+    tokio::time::timeout(TIMEOUT, first_handshake).await.expect("a handshake")
 }
 
 fn without_post_quantum() -> CryptoProvider {
@@ -74,6 +76,14 @@ async fn a_member_calls_and_answers_with_the_post_quantum_key_exchange() {
 
     assert_eq!(key_exchange_of_caller(&other, &pair, default_provider()).await, X25519MLKEM768);
     assert_eq!(key_exchange_of_caller(&other, &pair, without_post_quantum()).await, X25519);
+
+    // A new member asks the others before it listens.
+    drop(other);
+    let begun = Instant::now();
+    while TcpStream::connect(("127.0.0.1", port)).await.is_err() {
+        assert!(begun.elapsed() < TIMEOUT, "the peer port stays closed");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
     assert_eq!(key_exchange(&Target::Port(port), ca.client_config(Some(&pair))).await.unwrap(), X25519MLKEM768);
 }
 
