@@ -150,7 +150,8 @@ async fn the_first_deletion_of_a_namespace_has_no_object_of_its_second_life() {
         write_all(&mut client, &[deleted("configmaps"), deleted("namespaces")]).await;
     }
 
-    check(&server, "5..5 -n shop", 0, &["restore   configmaps/shop/first", "wrote 3 keys"]);
+    check(&server, "5..5 -n shop", 1, &["a later write created it anew, and another deleted it"]);
+    check(&server, "5..5 -n shop --force", 0, &["restore   configmaps/shop/first", "wrote 3 keys"]);
     assert!(text(&mut client, "configmaps/shop/both").await.contains("first"));
 }
 

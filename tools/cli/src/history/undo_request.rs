@@ -153,6 +153,7 @@ impl HistoryRun<'_> {
         }
 
         changes.add(&key, last.moment.revision);
+        last.repeats.iter().rev().for_each(|revision| changes.add(&key, *revision));
         let revisions = changes.revisions_of(&key).expect("a change is chosen");
         let earlier = if is_deleted { "deleted, and then " } else { "" };
         let heading = format!("undoing {moment}: {earlier}{}", last.headline);
@@ -209,6 +210,7 @@ impl HistoryRun<'_> {
 
         let Some(last) = LastChange::find(self.client, &self.selection, now).await? else { return Ok(None) };
         let revision = last.moment.revision;
+        let end = last.repeats.first().copied().unwrap_or(revision);
         let changes = match last.kind {
             LastChangeKind::Restoration | LastChangeKind::Revival | LastChangeKind::Unknown => return Ok(None),
             // The deletion of an object takes several writes, and goes on with its dependents.
@@ -216,8 +218,8 @@ impl HistoryRun<'_> {
                 let since = last.before_deletion(self.client, &self.selection).await?;
                 format!(" --deleted --since {since} --until {now}")
             }
-            LastChangeKind::Replacement(deleted) => format!(" {deleted}..{deleted},{revision}..{revision}"),
-            _ => format!(" {revision}..{revision}"),
+            LastChangeKind::Replacement(deleted) => format!(" {deleted}..{deleted},{revision}..{end}"),
+            _ => format!(" {revision}..{end}"),
         };
         Ok(target.map(|target| (last, target.command_line(&changes, &self.exact_flags()))))
     }

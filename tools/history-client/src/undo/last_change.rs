@@ -20,6 +20,8 @@ pub struct LastChange {
     pub moment: pb::Moment,
     /// As in `changed by kubectl-set`.
     pub headline: String,
+    /// The later puts of a plain key that repeated its value, newest first. They are undone with it.
+    pub repeats: Vec<i64>,
     key: Bytes,
     /// The newest version that the key had; for a revival, the one before it.
     newest: Option<KeyValue>,
@@ -53,6 +55,7 @@ impl LastChange {
         let key = selection.named_key().expect("the caller has named one key").clone();
         let mut changes = client.back_from(key.clone(), now);
         let mut oldest = None;
+        let mut repeats = Vec::new();
         while let Some(change) = changes.next().await? {
             let is_corrupt = change.before_is_corrupt || change.after_is_corrupt;
             let story = ChangeStory::new(change);
@@ -77,14 +80,18 @@ impl LastChange {
                 kind: kind.unwrap_or(LastChangeKind::Unknown),
                 moment: moment.unwrap_or_default(),
                 headline: story.headline(),
+                repeats: Vec::new(),
                 key: key.clone(),
                 newest: newest.clone(),
             });
             if kind.is_some() {
                 break;
             }
+            if after.as_ref().is_some_and(|version| !ObjectFacts::of(&version.value).is_of_apiserver()) {
+                repeats.push(story.revision());
+            }
         }
-        Ok(oldest)
+        Ok(oldest.map(|last| LastChange { repeats, ..last }))
     }
 
     /// For an edit: the revision at which the deletion of the key's earlier life began, if a tool has made it again and
