@@ -141,7 +141,7 @@ pub(crate) struct DbReader {
 }
 
 impl Db {
-    /// Creates an empty database file in a new file, and makes the file and its name durable. A crash in the middle
+    /// Creates a new, empty database file, and makes the file and its name durable. A crash in the middle
     /// leaves a file that `open` refuses. Errors: `NoSpace`; `Io`, also if the file exists.
     pub(crate) fn create(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<Db, Error> {
         Builder::create(fs, file, cache_bytes)?.finish(Meta::NEW.applied, Meta::NEW.cursor)

@@ -64,7 +64,7 @@ pub(super) fn close(db: Db) -> Result<(), Error> {
     database.close().map_err(|error| file_fault(&format!("closing {}", db.file.display()), &db.file, error))
 }
 
-/// Opens the database file without writing to the file. If redb must repair the file, the repair stays in memory.
+/// Opens the database file without writing to it. If redb must repair the file, the repair stays in memory.
 pub(super) fn read_only(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<DbReader, Error> {
     match beside(fs, path, cache_bytes, Arc::default()) {
         Ok((reader, _)) => Ok(reader),

@@ -8,7 +8,7 @@
 //! appeared on disk, even though the walk spanned many commits. Fingerprints of the versions in `index` and in
 //! `changes` are summed in the same way, and compared after both tables.
 //!
-//! A defragmented the database file has the same rows, so a scrub continues there from the same key. Only the pointers
+//! A defragmented database file has the same rows, so a scrub continues there from the same key. Only the pointers
 //! into the WAL have become values, so a walk of `changes` that may have passed some begins again.
 //!
 //! The scrub also looks up each row by its key, checks the chunks of long values, and checks the values in the WAL
@@ -235,7 +235,7 @@ fn check_row(
 /// the version would silently disappear.
 fn is_harmless(reader: &DbReader, table: TableId, key: &[u8], row: &[u8]) -> bool {
     match table {
-        // A history row is found through `index`, by a scan, or as the next chunk. None of these skips it.
+        // A row of `changes` is found through `index`, by a scan, or as the next chunk. None of these skips it.
         TableId::Changes => layout::read_revision_key(key).is_ok(),
         TableId::Index => has_only_a_wrong_value(table, key, row) || names_its_version(reader, key).unwrap_or(false),
         TableId::LeaseKeys => has_only_a_wrong_value(table, key, row),

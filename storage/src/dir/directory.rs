@@ -225,7 +225,7 @@ impl Directory {
         signed.map_err(|error| Error::io(format!("lock {}", Entry::Lock.path(&self.path).display()), &error))
     }
 
-    /// Binds the directory permanently to an external log. Errors: `WalMismatch` if it is bound to another WAL.
+    /// Binds the directory permanently to an external WAL. Errors: `WalMismatch` if it is bound to another WAL.
     pub(crate) fn bind_wal(&mut self, wal: &dyn Wal) -> Result<(), Error> {
         if self.fresh {
             self.identity.wal = wal.id();
@@ -315,7 +315,7 @@ impl Directory {
         if self.identity.replicated { self.records() } else { self.wal_folder.clone() }
     }
 
-    /// Where the log of a member is.
+    /// Where the WAL of a member is.
     pub(crate) fn records(&self) -> PathBuf {
         Entry::Raft.path(&self.path)
     }

@@ -8,7 +8,7 @@
 //!     complete
 //!     16     8  cluster id
 //!     24     8  member id
-//!     32     8  log id
+//!     32     8  WAL id
 //!     40     4  CRC-32 of everything before it
 //! ```
 
@@ -30,7 +30,7 @@ pub(super) const CREATING: u32 = 1;
 pub(super) const COMPLETE: u32 = 2;
 pub(super) const FILLING: u32 = 3;
 
-/// The cluster, member and log that a data directory belongs to.
+/// The cluster, member and WAL that a data directory belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) cluster: u64,

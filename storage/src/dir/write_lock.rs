@@ -1,10 +1,10 @@
 //! The locks of whoever changes a data directory.
 //!
 //! A lock belongs to a file, not to its name. After `rm lock`, a second process would create another file, lock that,
-//! and write into the same WAL. So a writer also locks the folders of the logs, which nobody can delete without the
-//! logs. The data directory itself cannot serve: its lock is that of moves, which run beside other holders.
+//! and write into the same WAL. So a writer also locks the folders of the WALs, which nobody can delete without the
+//! WALs. The data directory itself cannot serve: its lock is that of moves, which run beside other holders.
 //!
-//! Only the file guards a directory with an external log, or on a file system that locks no folders.
+//! Only the file guards a directory with an external WAL, or on a file system that locks no folders.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -17,14 +17,14 @@ use crate::fs::HeldHere;
 use crate::fs::{FileSystem, HeldLock};
 use crate::model::error::Error;
 
-/// The locks on the folders of a single node's log and of a member's. Each follows its folder through a rename.
+/// The locks on the folders of a single node's WAL and of a member's. Each follows its folder through a rename.
 #[derive(Debug, Default)]
 pub(super) struct WalLocks {
     single: Option<Box<dyn HeldLock>>,
     member: Option<Box<dyn HeldLock>>,
 }
 
-/// Locks the file `lock` and the logs. Drop the logs' locks first, so that whoever gets the file gets them too.
+/// Locks the file `lock` and the WALs. Drop the WALs' locks first, so that whoever gets the file gets them too.
 pub(super) fn lock_for_writes(
     fs: &dyn FileSystem,
     dir: &Path,

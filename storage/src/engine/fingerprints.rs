@@ -17,7 +17,7 @@ use crate::wal::frame::FrameHeader;
 /// The frames that are remembered, at 64 bytes each.
 const KEPT_MAX: usize = 16_384;
 
-/// A member's state at one position of the log. Taking it reads no stored data.
+/// A member's state at one position of the WAL. Taking it reads no stored data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Fingerprint {

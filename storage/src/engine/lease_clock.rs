@@ -93,7 +93,8 @@ impl LeaseClock {
         LeaseClock { pauses, inner: Mutex::default() }
     }
 
-    /// Starts the clocks of the leases that database file and log contain, `last_ms` being the time of the last frame.
+    /// Starts the clocks of the leases that the database file and the WAL contain, `last_ms` being the time of the last
+    /// frame.
     pub(crate) fn start(&self, leases: &BTreeMap<LeaseId, LeaseRow>, last_ms: u64, now: Duration) {
         let mut inner = self.lock();
         for (id, row) in leases {
@@ -167,7 +168,7 @@ impl LeaseClock {
         }
     }
 
-    /// Renews a lease in memory, if that needs no log write.
+    /// Renews a lease in memory, if that needs no write to the WAL.
     pub(crate) fn keep_alive(&self, id: LeaseId, now: Duration) -> KeepAlive {
         let now = self.pauses.running(now);
         let mut inner = self.lock();

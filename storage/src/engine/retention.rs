@@ -46,7 +46,7 @@ pub(crate) struct Retention {
 /// What the database file contains as of its last commit.
 #[derive(Debug)]
 struct StoredVersions {
-    /// The revision that database file has reached.
+    /// The revision that the database file has reached.
     flushed: Revision,
     swept: Revision,
     /// How far the rows of kept history have left `index`.

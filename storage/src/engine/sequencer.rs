@@ -18,7 +18,7 @@ use crate::wal::{Colleagues, Standing, Wal};
 /// Chosen when the keyspace opens. The committer's two sides are `commit/local_wal.rs` and `commit/shared_log.rs`.
 #[derive(Debug)]
 pub(crate) enum Sequencer {
-    /// The committer appends to a log of its own.
+    /// The committer appends to a WAL of its own.
     Local,
     /// The members agree on the order.
     Shared(Arc<Agreement>),
@@ -29,7 +29,7 @@ pub(crate) enum Sequencer {
 pub(crate) struct Agreement {
     pub(crate) colleagues: Arc<dyn Colleagues>,
     pub(crate) fingerprints: Mutex<Fingerprints>,
-    /// Signalled by a frame whose writer had another history than this member.
+    /// Signalled by a frame whose writer had applied other frames than this member.
     pub(crate) divergence: Notify,
     /// Committed frames wait, because memory and disk are full.
     pub(crate) lacks_space: AtomicBool,

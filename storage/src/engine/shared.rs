@@ -318,7 +318,7 @@ impl Shared {
         drop(self.db_changed.wait_while(head, Some(timeout), busy));
     }
 
-    /// Asks for a flush of everything that is published. Returns the position that database file will reach.
+    /// Asks for a flush of everything that is published. Returns the position that the database file will reach.
     pub(crate) fn request_flush(&self) -> Position {
         let upto = self.published().position;
         self.queue.request_flush(upto);

@@ -63,7 +63,7 @@ pub(crate) enum CommandLength {
     Unbounded,
 }
 
-/// Decides when the callers of a keyspace with its own log stop waiting.
+/// Decides when the callers of a keyspace with its own WAL stop waiting.
 #[derive(Debug)]
 pub(crate) struct WriteTimeouts {
     clock: Arc<dyn Clock>,

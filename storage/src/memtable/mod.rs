@@ -3,7 +3,7 @@
 //! A commit of the database file writes whole pages of its B-trees. Collecting many changes in memory first lets them
 //! share those pages, while the WAL makes each change durable with one append.
 //!
-//! There are at most two. `apply` adds each change to the *active* memtable. When that is full, the committer (the
+//! A store has one or two. `apply` adds each change to the *active* memtable. When that is full, the committer (the
 //! one thread that applies writes) freezes it and starts a new one. A *flush* then writes the *frozen* memtable to the
 //! database file in one commit, together with the WAL position that it has reached. A crash loses both memtables, and
 //! the next start rebuilds them by replaying the WAL from that position.
@@ -13,17 +13,18 @@
 //! and in revision order for watches. A reader ignores the versions above its revision, so it sees a fixed state while
 //! the committer adds more.
 //!
-//! No version is removed from a memtable, not even by a compaction. It is freed as a whole, after its flush, when its
-//! last reader is done.
+//! No version is removed from a memtable, not even by a compaction. The memtable is freed as a whole, after its flush,
+//! when its last reader is done.
 //!
 //! A memtable also has the changes to the *small tables*: leases, alarms, users and so on. They are flushed in the same
-//! commit, so the database file always has the whole state after one frame of the WAL.
+//! commit, so the database file always has the whole state as some frame of the WAL left it.
 //!
 //! | file | contains |
 //! |---|---|
 //! | `bounds.rs` | when a memtable is full |
 //! | `cost.rs` | the space that its changes will take in the database file |
 //! | `cuts.rs` | splitting it for a nearly full disk |
+//! | `key_changes.rs` | the versions of one key |
 //! | `rows.rs` | the rows of the small tables |
 
 mod bounds;
@@ -83,7 +84,7 @@ pub(crate) struct MemtableData {
     pub(crate) access: Option<Arc<Access>>,
     /// The marks: the revision at each of these wall-clock times, in milliseconds.
     pub(crate) marks: BTreeMap<u64, Revision>,
-    /// The key ranges whose compacted versions must not be kept any longer; see `db/write/sweep.rs`.
+    /// The key ranges that a `Forget` has excluded from kept history, each up to a revision; see `db/write/sweep.rs`.
     pub(crate) forgotten: Vec<HistoryGap>,
     /// The WAL position and the revisions when the memtable was frozen. After its flush, a replay begins there.
     pub(crate) applied: Applied,
@@ -108,7 +109,7 @@ impl MemtableData {
         self.push_shared(Arc::new(change));
     }
 
-    /// Like `push`, for a change that another memtable shares.
+    /// Like `push`, for a change that has another owner too, such as the memtable that is being split.
     pub(crate) fn push_shared(&mut self, change: Arc<Change>) {
         debug_assert!(
             self.changes.last().is_none_or(|last| last.at < change.at),

@@ -9,7 +9,7 @@ pub trait Clock: Send + Sync + Debug + 'static {
     fn monotonic(&self) -> Duration;
     /// Milliseconds since 1970.
     fn wall_ms(&self) -> u64;
-    /// The latest time that it may be, for a clock whose sources disagree. Only if this too is behind the store's history,
+    /// The latest time that it may be, for a clock whose sources disagree. Only if this too is behind the store's time,
     /// the store corrects that.
     fn latest_wall_ms(&self) -> u64 {
         self.wall_ms()

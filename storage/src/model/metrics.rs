@@ -44,7 +44,7 @@ pub struct Sweep {
     pub upto: Revision,
 }
 
-/// A part of the changes that are not in the database file yet.
+/// The size of a memtable: of changes that are not in the database file yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemtableSize {
     /// Changes.

@@ -127,7 +127,7 @@ pub struct Status {
     pub applied: Position,
     /// The chain of digests over all frames up to there. Equal histories have equal digests.
     pub digest: Digest,
-    /// The bytes of disk that database file and log take.
+    /// The bytes of disk that the database file and the WAL take.
     pub size_bytes: u64,
     /// The bytes that count against the quota: used pages of the database file, and an estimate for changes in memory.
     /// An upper bound as long as no limit is near.
@@ -173,7 +173,7 @@ pub struct ScrubStep {
 /// How a keyspace was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OpenReport {
-    /// Bytes read from log and database file.
+    /// Bytes read from the WAL and the database file.
     pub bytes_read: u64,
     /// Frames of the WAL that were applied.
     pub frames_replayed: u64,

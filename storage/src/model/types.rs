@@ -72,7 +72,7 @@ impl RevisionPair {
     }
 }
 
-/// A hash chain over all frames up to a position. Two logs with the same digest have the same frames up to there.
+/// A hash chain over all frames up to a position. Two WALs with the same digest have the same frames up to there.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Digest(pub [u8; 16]);
 

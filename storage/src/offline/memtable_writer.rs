@@ -1,4 +1,4 @@
-//! Flushes one part of an import on a thread of its own, while the caller fills the next.
+//! Flushes one memtable of an import on a thread of its own, while the caller fills the next.
 //!
 //! Reading, compressing and writing each take about a third of an import's CPU time, so each has a thread.
 

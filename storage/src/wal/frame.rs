@@ -7,7 +7,7 @@
 //!      6     2  reserved, zero
 //!      8     4  length of the whole frame in bytes, with header and last checksum
 //!     12     4  number of records
-//!     16     8  log id               (stamped by the WAL)
+//!     16     8  WAL id               (stamped by the WAL)
 //!     24     8  position             (stamped by the WAL)
 //!     32     8  member
 //!     40     8  generation of the member: one more per process
@@ -104,7 +104,7 @@ pub struct Record {
 pub struct Frame {
     /// The fields that the writer supplied.
     pub header: FrameHeader,
-    /// Which log it was stamped for.
+    /// Which WAL it was stamped for.
     pub wal: WalId,
     /// The position it was stamped with.
     pub position: Position,

@@ -129,9 +129,9 @@ impl FramePlace {
 
 /// A durable sequence of frames. The interface does not assume that the WAL is on this machine.
 pub trait Wal: Send {
-    /// Which log this is.
+    /// Which WAL this is.
     fn id(&self) -> WalId;
-    /// The lowest position that can be read; equals `end` for an empty log.
+    /// The lowest position that can be read; equals `end` for an empty WAL.
     fn first(&self) -> Position;
     /// A starting point for recomputing the digest chain: a position, and the digest of all frames before it.
     ///

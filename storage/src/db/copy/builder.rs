@@ -111,7 +111,8 @@ impl Builder {
     }
 
     /// Adds the changes of `memtable` and drops no version. All earlier versions must have been written. `changes`
-    /// contains the changes' history rows, copied from another database file. Errors: `NoSpace`; `Io`, `Corrupt`.
+    /// contains their rows for the table of that name, copied from another database file. Errors: `NoSpace`; `Io`,
+    /// `Corrupt`.
     ///
     /// # Panics
     ///

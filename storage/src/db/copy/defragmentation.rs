@@ -8,8 +8,8 @@
 //! 1. The rows of `index` and `changes` up to R, in key order. R is the revision of the database file when the
 //!    defragmentation began. Values that lie in the WAL enter the copy here; flushes leave no further ones there
 //!    meanwhile.
-//! 2. The changes flushed since R, in revision order, until none is left. Their history rows are also copied unchanged,
-//!    because cutting the values again would give different chunks.
+//! 2. The changes flushed since R, in revision order, until none is left. Their rows of `changes` are also copied
+//!    unchanged, because cutting the values again would give different chunks.
 //! 3. The small tables and `meta`. No flush may run between pass 2 and the end of this pass.
 //!
 //! The third pass reads as many rows as there are leases and keys attached to them: about two million a second.

@@ -4,15 +4,15 @@
 //!
 //! - It writes pages of the database file back in small steps before each sync, as [`WriteBackStep`] says.
 //! - It reads the values that a flush has left in the WAL into the page cache, in small steps too.
-//! - It rests after each step of a sweep or a rewrite, as long as the step took, unless a part waits to be flushed.
+//! - It rests after each step of a sweep or a rewrite, as long as the step took, unless a memtable awaits its flush.
 //!
 //! The thread never yields within a step: on busy cores each yield costs it a time slice, and writes then wait for it.
 //!
 //! While a caller waits for a rewrite or a sweep, the thread is brisk: it writes contiguous pages back in larger steps,
 //! and rests a quarter as long.
 //!
-//! A flush is urgent once the new active part is 25 % full. The thread then writes back in larger steps. If memory goes
-//! on filling, `engine/commit/backpressure.rs` slows the clients down.
+//! A flush is urgent once the new active memtable is 25 % full. The thread then writes back in larger steps. If memory
+//! goes on filling, `engine/commit/backpressure.rs` slows the clients down.
 //!
 //! While puts are refused or wait for lack of space, all work of the maintenance thread is urgent, and it never rests.
 //!
@@ -38,9 +38,9 @@ thread_local! {
 
 /// The limits of one write-back step before a sync: a number of contiguous stretches and a number of bytes.
 ///
-/// A plain sync sends all dirty pages to the disk at once, and log syncs queue behind them. Measured with two minimal
-/// programs on a dedicated ext4 volume. One appends 1 KiB and syncs every millisecond. The other changes 4 MiB of pages
-/// scattered over 1 GiB, syncs, and sleeps 50 ms. Sync latency of the first program:
+/// A plain sync sends all dirty pages to the disk at once, and the WAL's fsyncs queue behind them. Measured with two
+/// minimal programs on a dedicated ext4 volume. One appends 1 KiB and syncs every millisecond. The other changes 4 MiB
+/// of pages scattered over 1 GiB, syncs, and sleeps 50 ms. Sync latency of the first program:
 ///
 /// | pages written back at once | p90 | p99 | the other's syncs |
 /// |---|---|---|---|
@@ -75,7 +75,7 @@ impl Pacer {
         BACKGROUND.set(true);
     }
 
-    /// Records how full the active part is while the other is flushed; 0 if no flush runs.
+    /// Records how full the active memtable is while the other is flushed; 0 if no flush runs.
     pub(crate) fn set_fill(fill: f64) {
         Pacer::set_urgent(fill >= URGENT_FROM);
     }

@@ -160,7 +160,7 @@ impl Join {
             }
             Met::Altered(row_key, ..) => {
                 self.up_to(Some(&row_key), entries)?;
-                // A version missing from `index` can be rebuilt only from intact history rows.
+                // A version missing from `index` can be rebuilt only from intact rows of `changes`.
                 if let Ok((at, _)) = layout::read_revision_key(&row_key) {
                     self.alone.remove(&at);
                 }
@@ -227,7 +227,7 @@ impl Join {
         Ok(())
     }
 
-    /// Handles a version without a history row. Its index row may be stale, so the version is kept only if visible
+    /// Handles a version without a row in `changes`. Its index row may be stale, so the version is kept only if visible
     /// corruption explains the missing row or `index` is exact.
     fn index_alone(&mut self, entry: &JoinEntry, unreadable: bool) -> Result<(), Error> {
         let (key, version) = entry.read()?;
@@ -239,7 +239,7 @@ impl Join {
         Ok(())
     }
 
-    /// Keeps a version by reconstructing its history row from `index`. A value stored in `changes` is lost.
+    /// Keeps a version by reconstructing its row of `changes` from `index`. A value stored in `changes` is lost.
     fn keep(&mut self, key: &Bytes, at: RevisionPair, version: Indexed<'_>, missing: &str) {
         let kind = match hollowed(version.to_version()) {
             Version::Put { create, version, lease, value: IndexValue::Inline(value) } => {

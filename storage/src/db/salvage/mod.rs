@@ -2,8 +2,8 @@
 //!
 //! Each version has two rows. `index` contains its numbers and a small value. `changes` contains its key and a large
 //! value, possibly continued in further rows. A salvage joins the readable rows of both tables. It copies a version if
-//! all its rows are intact and agree, or if the history row is missing and the index row contains everything. Otherwise
-//! the surviving row identifies the lost key and revision.
+//! all its rows are intact and agree, or if the row of `changes` is missing and the index row contains everything.
+//! Otherwise the surviving row identifies the lost key and revision.
 //!
 //! Replaying the WAL needs all versions, but rarely their values. So a version that certainly existed and lacks known
 //! fields is kept temporarily as *hollow* (`hollow_versions.rs`). This covers a version without its value, and a
@@ -241,7 +241,7 @@ impl Copy<'_> {
         Ok(())
     }
 
-    /// Writes the intact history rows and those reconstructed from `index`.
+    /// Writes the intact rows of `changes`, and those reconstructed from `index`.
     fn changes(&mut self, source: &CorruptDb) -> Result<(), Error> {
         let join = self.join;
         let builder = &mut *self.builder;

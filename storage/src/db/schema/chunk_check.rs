@@ -4,7 +4,7 @@ use super::layout::{self, ChangeValue, Encoding};
 use crate::model::error::Error;
 use crate::model::types::RevisionPair;
 
-/// Checks consecutive history rows: the chunks of each value must be in order and complete.
+/// Checks consecutive rows of `changes`: the chunks of each value must be in order and complete.
 #[derive(Debug, Default)]
 pub(crate) struct ChunkCheck {
     open: Option<Open>,

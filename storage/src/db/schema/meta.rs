@@ -18,7 +18,7 @@ use crate::model::error::Error;
 use crate::model::fields::Fields;
 use crate::model::types::{Digest, Position, Revision, RevisionPair};
 
-/// The main rows of `meta`. Kept history, its tally, value files and the row count have rows and modules of their own.
+/// The main rows of `meta`. Kept history, its size, value files and the row count have rows and modules of their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Meta {
     /// How far the WAL is contained in the database file, with the current and the compacted revision at that position.

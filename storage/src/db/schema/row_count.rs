@@ -1,4 +1,4 @@
-//! The running count of the space that database file's rows take, and its row in `meta`.
+//! The running count of the space that the database file's rows take, and its row in `meta`.
 //!
 //! Every commit adds the rows that it writes and subtracts those that it removes, so the count is exact at any size.
 //!

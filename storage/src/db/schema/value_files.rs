@@ -37,7 +37,7 @@ const FILL_SHARE: u64 = 4;
 /// lie, or of this length if that is more.
 const STRETCH_BYTES_MIN: u64 = LONG * SEGMENT_BYTES;
 
-/// The use that database file makes of one value file.
+/// The use that the database file makes of one value file.
 #[derive(Clone, Debug)]
 pub(crate) struct UsedValueFile {
     len: u64,

@@ -1,4 +1,4 @@
-//! A defragmented the database file has the same rows at the same position, whatever is flushed while it is written.
+//! A defragmented database file has the same rows at the same position, whatever is flushed while it is written.
 
 use super::build::everything;
 use super::model::Model;

@@ -27,7 +27,7 @@ pub(super) struct Model {
     applied: Applied,
     /// Per key every version, oldest first.
     all: BTreeMap<Bytes, Vec<Arc<Change>>>,
-    /// Per key the versions that database file must contain after the flushes so far, by the rule of compaction.
+    /// Per key the versions that the database file must contain after the flushes so far, by the rule of compaction.
     stored: BTreeMap<Bytes, Vec<Arc<Change>>>,
     dropped: u64,
     /// So many keys are written.

@@ -1,4 +1,4 @@
-//! Files that database file must refuse rather than make a fresh start over them.
+//! Files that the database file must refuse rather than make a fresh start over them.
 
 use super::*;
 
@@ -10,7 +10,7 @@ fn is_corrupt(error: &Error) -> bool {
     matches!(error, Error::Corrupt { .. })
 }
 
-/// A file of the database file, cleanly closed, after `alter` had its database.
+/// A database file, cleanly closed, after `alter` has changed it.
 fn altered(alter: impl FnOnce(&redb::WriteTransaction)) -> MemoryDisk {
     let disk = MemoryDisk::new();
     let db = new_db(&disk);

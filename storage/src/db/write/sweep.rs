@@ -18,15 +18,21 @@
 //!
 //! *Kept history* is the compacted versions that stay for a while, so that a mistake can be inspected and undone.
 //! etcd's reads and watches still fail below the compacted revision. Kept history reaches back to the *oldest retained
-//! revision*, which rises as versions age. A *gap* is a range of keys whose kept history begins later than that.
+//! revision*, which `engine/maintain/oldest_retained.rs` raises as versions outlive the `HistoryPolicy`'s retention.
 //!
-//! Each pass reads `changes` from a cursor of its own, and applies the rule with its own C. `run` does that for all.
+//! A *gap* is a range of keys whose kept history begins later than that. Either the keys are *excluded*: the policy
+//! skips them, or a `Forget` command has named them. Or their oldest versions were *evicted* to free space.
+//!
+//! Each pass reads `changes` from a cursor of its own, and applies the rule with its own C. All three call `run`.
 //!
 //! | pass | runs up to | does |
 //! |---|---|---|
 //! | `expire` | the oldest retained revision | deletes the garbage of all keys |
-//! | `retire` | the compacted revision | deletes the garbage of *excluded* keys: those that the policy skips, or that were forgotten on request. Moves the rows of other keys that only kept history needs to `kept_index`, out of the way of reads |
+//! | `retire` | the compacted revision | deletes the garbage of excluded keys; moves other old rows to `kept_index` |
 //! | `evict` | a target, for one range | deletes kept history early, when it lacks space, and records that gap |
+//!
+//! `kept_index` has the rows that only kept history needs, out of the way of etcd's reads. `evict` first takes only the
+//! versions that a put has replaced. It takes tombstones, and the put before each, only if that is not enough.
 //!
 //! Without kept history, the oldest retained revision is the compacted one, and only `expire` runs.
 //!
@@ -37,7 +43,7 @@
 //! - **A step is one commit,** with its cursor. After a crash the pass goes on from its last step.
 //! - **No pass overtakes the flush.** Its cursor would skip the versions that are still in a memtable.
 //! - **A running read is not affected.** Its redb transaction still sees the deleted rows. Work that spans several
-//!   transactions, such as a snapshot, *pins* its revision, and the caller passes the lowest pin as `compacted`.
+//!   transactions, such as a snapshot, *pins* its revision, and the caller lowers `compacted` to the lowest pin.
 //!
 //! A flush applies the same rule to the keys that it writes anyway (`drop_plan.rs`), so the sweep often finds less.
 
@@ -89,7 +95,7 @@ enum Rule<'a> {
     Expire,
     /// Those of each key up to its own oldest retained revision, which lies ahead of the cursor only in a gap.
     Retire(&'a OldestRetained),
-    /// Those of one range, and of this kind.
+    /// Those of one range: only the replaced ones, or with `Deleted` also each tombstone and the put before it.
     Evict(&'a KeyRange, OldVersions),
 }
 
@@ -213,8 +219,8 @@ impl Db {
         self.commit(|txn, before| {
             let Some(mut kept) = KeptHistory::read_in(txn.redb, before)? else { return Ok((*before, target)) };
 
-            // The beginning of the range's gap is this pass's cursor. A tombstone exactly there is still stored, so
-            // that revision is visited again, unless tombstones are spared anyway.
+            // This pass's cursor is the revision at which the range's kept history begins. A tombstone exactly there is
+            // still stored, so that revision is visited again, unless tombstones are spared anyway.
             let skipped = match versions {
                 OldVersions::Replaced => 1,
                 OldVersions::Deleted => 0,

@@ -2,7 +2,7 @@
 //!
 //! A *command* is a request that changes the store, such as a put or a compaction. A *frame* is a batch of commands
 //! that share one write to the write-ahead log (WAL) and one fsync: group commit. A frame's *position* is its number in
-//! the WAL. One thread, the *committer*, takes the frames through four steps. Its *planner* fills them from a queue.
+//! the WAL. One thread, the *committer*, has its *planner* fill each frame from a queue. The frame takes four steps:
 //!
 //! 1. **Persist**: append the frame to the WAL, and fsync it.
 //! 2. **Apply**: add its new versions to the active memtable.
@@ -17,9 +17,10 @@
 //! | between 3 and 4 | the same: the replay restores what readers have seen; callers do not know the outcome |
 //! | after 4, before a flush | the same: the replay restores the acknowledged write, with the same revision |
 //!
-//! The database file is not written on this path. It receives the changes with a later flush, and until then the WAL is
-//! their only durable copy. A flush stores its last position together with its rows. The next start *replays* the
-//! frames after that position: it applies them again, which gives the same revisions (`keyspace/lifecycle/replay.rs`).
+//! The *database file* (redb, where etcd has bbolt) is not written on this path. It receives the changes with a later
+//! *flush*, and until then the WAL is their only durable copy. A flush commits its last position together with its
+//! rows, and the WAL is then trimmed. The next start *replays* the frames after that position: it applies them again,
+//! which gives the same revisions (`keyspace/lifecycle/replay.rs`). `wal/mod.rs` covers a corrupt WAL.
 //!
 //! On a member of a cluster, Raft does step 1: a frame is persisted once a quorum has it. Steps 2 and 3 then run on
 //! every member, and step 4 on the one that proposed the frame.
@@ -147,7 +148,8 @@ impl Committer {
 
     /// Step 3: publishes the new state under one lock, and then delivers its watch events.
     ///
-    /// A read takes its revision under the same lock. So it sees all of the frame or none of it.
+    /// A read takes its revision under the same lock. So it sees all of the frame or none of it. `head` is the
+    /// published state, from which reads take their views.
     fn publish(&mut self, effects: &Effects, turnover: &Turnover) {
         failpoint!(Publish);
         let log_bytes = self.wal.size_bytes();

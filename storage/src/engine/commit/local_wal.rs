@@ -70,7 +70,7 @@ impl Committer {
                 Err(AppendError::Final(error)) => return Err(error),
             }
 
-            // The window is empty if `catch_up` has found the frame in the WAL, and applied it.
+            // No frame is in flight if `catch_up` has found the frame in the WAL, and applied it.
             if self.planner.in_flight.is_empty() {
                 return Ok(());
             }
@@ -94,7 +94,7 @@ impl Committer {
         self.take_effect(&incoming, values, location)
     }
 
-    /// Checks that the applied frame has left the window, which means that it took effect. Otherwise `apply` has
+    /// Checks that the applied frame is no longer in flight, which means that it took effect. Otherwise `apply` has
     /// skipped it, because a later process writes as the same member.
     fn check_effect(&self, position: Position) -> Result<(), Error> {
         if self.planner.in_flight.is_empty() {

@@ -27,7 +27,7 @@
 //!
 //! - for the hub, before it applies a compaction that it has read from the WAL (`frames.rs`);
 //! - for a flush, at an orderly stop and before it replaces a WAL that has lost frames (`backpressure.rs`);
-//! - before it retries an append to a full log, and before the WAL is repaired (`local_wal.rs`).
+//! - before it retries an append to a full WAL, and before the WAL is repaired (`local_wal.rs`).
 //!
 //! One thread is enough: with 1000 clients a put takes 5.7 µs here and 25 µs in the whole server. A second thread for
 //! apply would cost a lone client one more wake-up per put.

@@ -35,7 +35,7 @@ const OLD_READERS_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Debug, Default)]
 pub(crate) struct DefragmentationRun {
     running: Option<Running>,
-    /// The replaced the database file, kept until its last reader is gone. Releasing a large file is slow, and on this
+    /// The replaced database file, kept until its last reader is gone. Releasing a large file is slow, and on this
     /// thread it delays no request.
     old: Option<Arc<Db>>,
     /// The least spare space since the last defragmentation failed. Until there is more, defragmentations start only on
@@ -78,7 +78,7 @@ impl DefragmentationRun {
         self.failed_with = self.failed_with.map(|spare| spare.min(spare_bytes(&shared.published())));
     }
 
-    /// The disk bytes of the copy and of the replaced the database file.
+    /// The disk bytes of the copy and of the replaced database file.
     pub(crate) fn bytes(&self) -> u64 {
         let copy = self.running.as_ref().map_or(0, |running| running.defragmentation.size_bytes());
         copy + self.old.as_ref().map_or(0, |old| old.size_bytes())

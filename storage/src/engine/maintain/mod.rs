@@ -5,7 +5,7 @@
 //! # A flush
 //!
 //! A flush writes the frozen memtable to the database file in one durable commit, together with the WAL position that
-//! it reaches. After a crash before that commit, the WAL replays the changes. After the commit, the WAL reuses or
+//! it reaches. After a crash before that commit, the next start replays the WAL. After the commit, the WAL reuses or
 //! deletes the earlier segments.
 //!
 //! If the volume lacks the space for the whole memtable, `partial_flush.rs` flushes its oldest frames, measures the
@@ -347,7 +347,7 @@ impl Maintenance<'_> {
 /// Flushes a memtable in one durable commit. Then publishes the new database file and removes the memtable, both under
 /// one lock, so that no view lacks a change.
 ///
-/// After a crash before the commit, the WAL replays the memtable. After the commit, its frames are no longer needed.
+/// After a crash before the commit, a replay rebuilds the memtable. After the commit, its frames are no longer needed.
 pub(crate) fn flush_memtable(
     shared: &Shared,
     memtable: &Memtable,

@@ -30,7 +30,7 @@ pub(super) enum Next {
     Defragmentation,
     /// A step of a scrub.
     Scrub,
-    /// Check whether the replaced the database file still has readers.
+    /// Check whether the replaced database file still has readers.
     CheckOldReaders,
     End,
 }

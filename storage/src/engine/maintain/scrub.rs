@@ -6,8 +6,8 @@
 //! Other corruption is only reported:
 //!
 //! - A row that is altered but in its place: every read of the row fails.
-//! - A flushed frame of the WAL: only values that database file points to are read again, and the database file's scrub
-//!   checks those.
+//! - A flushed frame of the WAL: only values that the database file points to are read again, and the database file's
+//!   scrub checks those.
 //! - An unflushed frame: its changes are still in memory, so the scrub requests a flush. Until the next start
 //!   no value is left in the WAL.
 

@@ -82,7 +82,7 @@ pub(super) fn may_leave_values(shared: &Shared, head: &Published) -> bool {
     format_allows && keeps_up && spare_copies(head) >= Some(2)
 }
 
-/// How often data and log fit into the space that a defragmentation leaves free.
+/// How often the data and the WAL fit into the space that a defragmentation leaves free.
 fn spare_copies(head: &Published) -> Option<u64> {
     let disk = &head.disk;
     let space = disk.copy_space();

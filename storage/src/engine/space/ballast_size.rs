@@ -50,8 +50,8 @@ pub(super) fn restore(shared: &Shared, volume: Volume) {
     shared.published().disk.record(event);
 }
 
-/// A partial flush frees no log before it has passed a whole segment. The usual ballast bridges one of the usual
-/// length.
+/// A partial flush frees none of the WAL before it has passed a whole segment. The usual ballast bridges one of the
+/// usual length.
 fn grown_segment_bytes(shared: &Shared) -> u64 {
     shared.db().value_files().open_files().grown_len().saturating_sub(LONG * SEGMENT_BYTES)
 }

@@ -8,7 +8,7 @@
 //! | `Overrun` | `AppliedBeyondLimit` | `BelowLimit` | A member frees space for the puts of others, which cannot wait. |
 //! | `BallastShort` | `BallastSpent` | `BallastRefilled` | `status` warns that a full volume could block deletions. |
 //!
-//! The log owns its own two faults, because a member writes it before the keyspace opens: a refused write and a lost
+//! The WAL owns its own two faults, because a member writes it before the keyspace opens: a refused write and a lost
 //! directory. See `wal/local/open_files.rs`.
 
 /// A row of the table above.

@@ -1,4 +1,4 @@
-//! Owns the state of the disk: limits, sizes, conditions and the writes that wait. Only the `note_` methods change
+//! Owns the state of the disk: limits, sizes, conditions and the writes that wait. Only the methods of `DiskUse` change
 //! them.
 //!
 //! Every figure that follows from them is computed when it is asked.
@@ -29,7 +29,7 @@ pub(crate) struct DiskSizes {
     /// The estimated size of the database file after a defragmentation.
     pub(crate) db_bytes_if_rewritten: u64,
     pub(crate) log_bytes: u64,
-    /// Temporary files: a defragmentation's copy and the replaced the database file.
+    /// Temporary files: a defragmentation's copy and the replaced database file.
     pub(crate) beside_bytes: u64,
     /// The count of the flushed data.
     pub(crate) in_use: u64,

@@ -2,16 +2,16 @@
 //!
 //! The *available space* is that of the store's own files plus the volume's free space. It must hold the database file
 //! twice, for the current file and for the copy that a defragmentation makes, each with a margin of 12.5 %. It must
-//! also hold the log and one flush. So deleting and compacting always frees space, wherever redb allocates its pages.
+//! also hold the WAL and one flush. So deleting and compacting always frees space, wherever redb allocates its pages.
 //!
-//! The reserves for log and flush are shares of the available space, up to their configured sizes. The committer keeps
-//! its memtables small enough for them, by `Bounds::within`.
+//! The reserves for the WAL and a flush are shares of the available space, up to their configured sizes. The committer
+//! keeps its memtables small enough for them, by `Bounds::within`.
 
 use crate::db::{COMMIT_BYTES, worst_memtable_bytes};
 use crate::model::options::Options;
 use crate::wal::LONG;
 
-/// Log segments in addition to the space for frames: the current one, the oldest, and one being created.
+/// WAL segments in addition to the space for frames: the current one, the oldest, and one being created.
 const SEGMENTS_BESIDE: u64 = 3;
 /// The largest shares of the available space that are reserved for the WAL and for a flush.
 const WAL_SHARE: u64 = 8;

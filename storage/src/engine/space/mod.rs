@@ -80,7 +80,7 @@ pub(crate) fn measure(shared: &Shared) -> io::Result<Volume> {
 
 /// Measures the volume, refills the ballast, and lets refused and parked puts go on if there is space. Runs after
 /// maintenance tasks and periodically. `beside` is the size of temporary files: a defragmentation's copy or the
-/// replaced the database file. Errors: `Io`, `Corrupt`.
+/// replaced database file. Errors: `Io`, `Corrupt`.
 pub(crate) fn update(shared: &Shared, beside: u64) -> Result<(), Error> {
     shared.published().disk.record_temporary_files(beside);
     if let Ok(volume) = measure(shared) {

@@ -4,14 +4,14 @@
 //! reading stored changes: it started in the past, or its client was slow. A *stream* is the watches of one client,
 //! and its `Mailbox` has their bounded queue of events. The hub never waits for a client, so none can delay another.
 //!
-//! The hub is handed no events. It works in *steps*: each takes a view of the store, as any read does, and reads the
-//! changes that follow the last step. So a watch sees only published revisions, which are durable.
+//! The hub is handed no events. It works in *steps*: each takes a `View` of the published state, as any read does, and
+//! reads the changes that follow the last step. So a watch sees only published revisions, which are durable.
 //!
 //! Two revisions keep the order. The hub's `reached` says that every event up to it is queued for the synced watches. A
 //! watch's `next` says that the watch takes no event below it.
 //!
 //! - **No event is reordered.** Each step begins at `reached + 1`, and takes whole revisions in order. Only one step
-//!   runs at a time (`viewing`), and each stream has one FIFO queue.
+//!   runs at a time (the lock `viewing`), and each stream has one FIFO queue.
 //! - **No event is lost.** A step queues its events and raises `reached` under one lock of the hub. If a stream's queue
 //!   is full, the watch becomes unsynced (`behind`) with `next` at the revision that did not fit. It then reads the
 //!   stored changes from there (`catch_up.rs`), or is cancelled with `Compacted` if they are gone.
@@ -47,7 +47,7 @@ use crate::model::error::Error;
 use crate::model::metrics::Watches;
 use crate::model::types::{Revision, RevisionPair};
 
-/// All watches of a keyspace.
+/// All watches of a keyspace, which is one open store.
 #[derive(Debug)]
 pub(crate) struct Hub {
     /// Held from taking a step's view until the step ends, so that steps never overlap.

@@ -57,7 +57,7 @@ pub struct CompactionPlan {
     /// The folders with plaintext, each with the revision at which its kept history will begin, in ascending order.
     plaintext: Vec<(KeyRange, Revision)>,
     last_step: LastStep,
-    /// What the WAL should tell once it is done.
+    /// What the server should log once the plan is carried out.
     losses: Vec<HistoryLoss>,
 }
 

@@ -19,7 +19,7 @@ use crate::mvcc::apply::time::StoreTime;
 use crate::mvcc::apply::txn::check_at;
 use crate::mvcc::read::{FoundVersion, Sources};
 
-/// The keys that are read under one lock of a part.
+/// The keys that are read under one lock of a memtable.
 const STEP_KEYS: usize = 1024;
 
 /// The kept history at one moment. It keeps pages of the database file in use: take a new view for each task.

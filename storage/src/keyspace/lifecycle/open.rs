@@ -1,6 +1,6 @@
 //! Opens a keyspace: locks the directory, opens the WAL and the database file, and replays unflushed frames.
 //!
-//! The repairs of the WAL and the database file wait until the replay has succeeded, so a refused start changes no byte.
+//! Repairs of the WAL and the database file wait until the replay has succeeded, so a refused start changes no byte.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -63,7 +63,7 @@ pub(crate) const COMMITTER_STACK: usize = 16 << 20;
 /// Caps `Options::batch_bytes`, so that a frame always fits the WAL.
 const BATCH_BYTES_MAX: usize = MAX_FRAME_LEN / 4;
 
-/// Opens a data directory with its own log.
+/// Opens a data directory with its own WAL.
 pub(crate) fn open(
     path: &Path,
     options: &Options,
@@ -146,7 +146,7 @@ fn open_existing(directory: &Directory, fs: &Arc<dyn FileSystem>, options: &Opti
     Ok((wal, db))
 }
 
-/// Opens the directory's own log. Tolerates corruption in flushed frames; reads the position of the database file only
+/// Opens the directory's own WAL. Tolerates corruption in flushed frames; reads the position of the database file only
 /// in that case.
 fn open_wal(directory: &Directory, fs: &Arc<dyn FileSystem>, segment_bytes: u64) -> Result<LocalWal, Error> {
     let dir = directory.wal();
@@ -176,7 +176,7 @@ pub(crate) fn open_db(directory: &Directory, fs: &Arc<dyn FileSystem>, options: 
     directory.open_unchanged(fs, |fs| Db::open(&fs, &directory.db(), options.cache_bytes))
 }
 
-/// Opens a data directory whose log is elsewhere, shared or simulated.
+/// Opens a data directory whose WAL is elsewhere, shared or simulated.
 pub(crate) fn open_with_wal(
     path: &Path,
     options: &Options,
@@ -195,7 +195,7 @@ pub(crate) fn open_with_wal(
         open_db(&directory, &environment.fs, options)?
     };
     if !db.used_files().is_empty() {
-        // This log may be made of the same files, and would reuse them.
+        // This WAL may be made of the same files, and would reuse them.
         check(&db, wal.as_mut()).map(drop).and_then(|()| db.relocate_all()).inspect_err(|_| db.halt())?;
     }
     let limits = (options, DELETION_BYTES_DEFAULT);
@@ -298,7 +298,8 @@ fn check(db: &Db, wal: &mut dyn Wal) -> Result<(State, Arc<DbReader>), Error> {
     Ok((state, db.reader()?))
 }
 
-/// Checks that the WAL continues from the position of the database file, without a gap and with the same digest.
+/// Checks that the WAL continues from the position of the database file, with no frame missing and with the same
+/// digest.
 pub(crate) fn check_wal(wal: &mut dyn Wal, flushed: Position, digest: Digest) -> Result<(), Error> {
     let mismatch = |position, reason: String| Err(Error::WalMismatch { position, reason });
     if wal.first() > flushed.next() {

@@ -15,7 +15,7 @@ use crate::model::types::RevisionPair;
 const STEP_VERSIONS: usize = 8192;
 /// Each such part of a key counts as one more version, which bounds the memory of a step.
 const KEY_BYTES_PER_VERSION: usize = 128;
-/// The keys that a step takes from each part in memory.
+/// The keys that a step takes from each memtable.
 const STEP_MEMTABLE_KEYS: usize = 2048;
 
 /// What is stored under one key. Bytes are those of key and value, as a client wrote them.
@@ -70,7 +70,7 @@ impl Keyspace {
         let stored = stored_sizes(&sources.db, start, horizon.as_deref().or(end.as_deref()))?;
         let next = stored.next.or(horizon);
         let mut sizes = BTreeMap::from_iter(stored.keys);
-        // From the older part to the newer, so that each change replaces the one before.
+        // From the older memtable to the newer, so that each change replaces the one before.
         for (part, scanned) in memtables.iter().rev() {
             let keys = scanned.found.iter().map(|newest| &newest.key);
             for key in keys.take_while(|key| next.as_ref().is_none_or(|next| *key < next)) {

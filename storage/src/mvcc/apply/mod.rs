@@ -1,6 +1,6 @@
 //! The state machine of the MVCC store: turns the commands of a logged frame into new versions of keys.
 //!
-//! Apply is a deterministic function of the state and the frame, so the same log always gives the same state. That is
+//! Apply is a deterministic function of the state and the frame, so the same WAL always gives the same state. That is
 //! why a replay after a crash, and every member of a cluster, reach the same revisions. Apply reads no clock, no random
 //! numbers and no free space. Its time comes from the frame's header.
 //!
@@ -20,9 +20,10 @@
 //! | `lease.rs`, `permissions.rs` | leases; RBAC |
 //! | `time.rs` | the times of revisions, and their correction after the clock was set back |
 //!
-//! On a shared log, apply skips a frame that arrives twice or out of order. It also evaluates a frame's conditions
-//! again if another frame came in between. All members must apply a record alike, whatever their release. So to change
-//! how apply treats an existing kind of record, raise `cluster::LOG_VERSION`.
+//! The WAL of a cluster is Raft's log, the *shared log*. There, apply skips a frame that arrives twice or out of order.
+//! It also evaluates a frame's conditions again if another frame came in between. All members must apply a record
+//! alike, whatever their release. So to change how apply treats an existing kind of record, raise
+//! `cluster::LOG_VERSION`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -62,7 +62,7 @@ pub(crate) enum TimeCorrection {
     SetBack { from_ms: u64 },
 }
 
-/// A step of the clock after which the store has corrected its history.
+/// A step of the clock after which the store has corrected the times of its revisions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClockCorrection {
@@ -77,8 +77,8 @@ impl StoreTime {
         self.now_ms
     }
 
-    /// True if the history must be corrected for a clock that shows this time. Until then, stored times must not be
-    /// compared with it.
+    /// True if the times of revisions must be corrected for a clock that shows this time. Until then, stored times must
+    /// not be compared with it.
     pub(crate) fn awaits_correction(self, wall_ms: u64) -> bool {
         self.is_ahead_of(wall_ms) || self.is_return(wall_ms) || self.doubted_since_ms.is_some()
     }

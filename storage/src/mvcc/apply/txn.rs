@@ -113,7 +113,8 @@ pub(crate) fn read_only(
 /// This check alone refuses an old revision. The versions below it may still be stored: the sweep deletes them later,
 /// and spares those of kept history (`db/write/sweep.rs`).
 ///
-/// A negative revision gets no special treatment here, so after any compaction it counts as compacted.
+/// A revision of 0 or below is refused like any other if it is below `compacted`. If not, `resolve_at` reads it as
+/// the newest.
 pub(crate) fn check_at(at: At, compacted: Revision, current: Revision) -> Result<(), Error> {
     match at {
         At::Latest => Ok(()),

@@ -1,8 +1,8 @@
-//! Puts and deletions: the MVCC rule that gives each change its revision and its version triple.
+//! Puts and deletions: the MVCC rule that gives each change its revision, and each put its version triple.
 //!
-//! Nothing is overwritten. A put adds a new version of its key, and a deletion adds a tombstone. All changes of one
-//! request share one new revision, and are ordered by their sub-revisions 0, 1, 2 and so on. A `RevisionPair` is the
-//! two numbers together, and identifies a version.
+//! Nothing is overwritten. Each `Change` adds a new *version* of its key: a put, or for a deletion a tombstone. All
+//! changes of one request share one new revision, and are ordered by their sub-revisions 0, 1, 2 and so on. A
+//! `RevisionPair` is the two numbers together, and identifies a version. etcd's field `version` only counts the puts.
 //!
 //! This code runs after the request is in the write-ahead log (WAL), and again if the WAL is replayed after a crash.
 //! So its result must depend only on the request and on the state, never on a clock or the machine. It writes only to
@@ -224,6 +224,8 @@ impl State {
 
     /// Checks a put against the state before the request: first its lease, then its key. A put that keeps the value or
     /// the lease (etcd's `ignore_value`, `ignore_lease`) needs an existing key.
+    ///
+    /// A put that fails here is in the WAL already, and fails again in a replay.
     pub(super) fn check_put(&self, writer: &RequestWriter<'_>, put: &Put) -> Result<(), Error> {
         assert_eq!(writer.next_sub, 0, "nothing is rolled back, so every check precedes the first change");
 

@@ -20,12 +20,12 @@
 //!
 //! Nothing here checks the revision. Below the compacted one, versions may be missing, so the caller must refuse such a
 //! read first (`check_at` in `mvcc/apply/txn.rs`). Only a read of *kept history* goes lower: the compacted versions
-//! that `db/write/sweep.rs` spares.
+//! that `db/write/sweep.rs` spares. `keyspace/kept_history/history_view.rs` makes those reads.
 //!
 //! | file | reads |
 //! |---|---|
 //! | `range.rs` | a range request; `sort.rs` orders its keys, and `count.rs` and `range_count.rs` count them |
-//! | `values.rs` | the large values of the versions that were found |
+//! | `found_version.rs`, `values.rs` | a version that was found; its large value, which is fetched later |
 //! | `changes.rs` | changes in revision order, for a watch |
 //! | `lease_keys.rs`, `times.rs` | the keys of a lease; the time of a revision |
 //! | `preread.rs` | versions that were looked up before `apply` needs them |
@@ -110,8 +110,9 @@ impl Sources {
         self.memtables().find_map(|memtable| memtable.get(key, at))
     }
 
-    /// The newest version at or below `at` of each key in [start, end). It may be a tombstone, but compacted ones may
-    /// be missing. Reads about `limit` keys of each source, so a long range takes several calls.
+    /// The newest version at or below `at` of each key in [start, end). It may be a tombstone, but a key whose
+    /// tombstone is compacted may be left out. Reads about `limit` keys of each source, so a long range takes several
+    /// calls.
     pub(crate) fn scan(
         &self,
         start: &[u8],

@@ -23,7 +23,7 @@ macro_rules! points {
 }
 
 points! {
-    /// The first start: log and the database file exist, the identity does not say so yet.
+    /// The first start: the WAL and the database file exist, the identity does not say so yet.
     Creating true,
     /// The WAL is about to be read.
     OpenWal true,

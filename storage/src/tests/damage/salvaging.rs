@@ -24,7 +24,7 @@ struct Original {
     changes: Vec<Arc<Change>>,
     revision: Revision,
     compacted: Revision,
-    /// Revision that database file has reached.
+    /// Revision that the database file has reached.
     flushed: Revision,
     leases: BTreeSet<LeaseId>,
 }
@@ -119,7 +119,7 @@ impl Original {
     }
 }
 
-/// Memtables so large that the WAL has something that database file lacks.
+/// Memtables so large that the WAL has something that the database file lacks.
 pub(super) fn roomy() -> Options {
     Options {
         memtable_bytes: 32 << 20,

@@ -7,7 +7,7 @@ use crate::tests::gate::{Gate, Meets};
 use crate::wal::frame::{FrameBuffer, FrameHeader};
 use crate::wal::{LocalWal, Wal, WalScrub};
 
-/// Small segments that database file holds in part: `flushed` puts in the database file, `more` in the WAL alone.
+/// Small segments that the database file holds in part: `flushed` puts in the database file, `more` in the WAL alone.
 fn after_a_crash(seed: u64, flushed: i64, more: i64) -> (Machine, Vec<KeyValue>) {
     let machine = Machine::new(seed);
     let options = Options { segment_bytes: 1 << 20, memtable_changes: 10_000, memtable_bytes: 8 << 20, ..small() };

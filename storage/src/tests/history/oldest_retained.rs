@@ -5,7 +5,7 @@ use crate::db::DbReader;
 use crate::fs::sim::Prng;
 use crate::model::history::OldVersions::Deleted;
 
-/// The overhead that database file counts per version.
+/// The overhead that the database file counts per version.
 const VERSION_BYTES: u64 = 40;
 
 fn dropped_by(db: &DbReader, oldest_retained: Revision) -> u64 {

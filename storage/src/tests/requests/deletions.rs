@@ -7,7 +7,7 @@ use crate::tests::replication::members::SharedLog;
 /// The weight of a tombstone with a key of `fill`, and of one with a lease.
 const KEY_BYTES: usize = 288 + 7;
 const LEASED_KEY_BYTES: usize = KEY_BYTES + 96 + 7;
-/// The keys without a lease that fit. They weigh several times as much as `memtables` holds.
+/// The keys without a lease that fit. They weigh several times as much as the memtables hold.
 const FIT: usize = 1000;
 const LIMIT: usize = FIT * KEY_BYTES;
 

@@ -41,7 +41,7 @@ struct Life {
     refusals: u64,
 }
 
-/// Reports the size of the whole volume. The simulated disk is the memtable that other programs leave.
+/// Reports the size of the whole volume. The simulated disk is the part that other programs leave.
 #[derive(Debug)]
 struct WholeVolume(u64);
 

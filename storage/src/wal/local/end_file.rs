@@ -11,7 +11,7 @@
 //! offset  size  slot
 //!      0     8  magic "SPWALEND"
 //!      8     4  format, little-endian as every number here
-//!     12     8  log id
+//!     12     8  WAL id
 //!     20     8  the position after the last durable frame
 //!     28     8  the first position of the newest segment
 //!     36     8  a revision that the store had reached

@@ -1,7 +1,7 @@
 //! Chooses the length of the next segment from the load, for a WAL with the standard segment size.
 //!
 //! A new segment stalls all writers for four or five fsyncs. With frames of 60 kB, a segment of 4 MiB lasts for 70
-//! fsyncs, so those stalls set the 99th percentile. A busy log therefore sizes each segment for 1,000 frames like those
+//! fsyncs, so those stalls set the 99th percentile. A busy WAL therefore sizes each segment for 1,000 frames like those
 //! of the last one. A WAL that has been quiet for a minute gives its long files up again.
 
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(super) struct SegmentGrowth {
 
 impl SegmentGrowth {
     /// A start counts as load, so that a restart under load keeps the long files. `memtable_bytes` limits a segment:
-    /// the log needs no more than that for unflushed frames.
+    /// the WAL needs no more than that for unflushed frames.
     pub(super) fn new(short: u64, memtable_bytes: u64, wal_bytes_max: u64, now: Duration) -> SegmentGrowth {
         let longest = (LONGEST * short).min(memtable_bytes);
         SegmentGrowth { short, longest, wal_bytes_max, appended: 0, counted_from: now, busy_until: now + BUSY_WITHIN }

@@ -63,7 +63,7 @@ pub struct LocalWal {
     /// The disk's physical sector size.
     sector_bytes: u64,
     pub(super) end: Position,
-    /// The start of the usable log, if earlier frames are corrupt.
+    /// The start of the usable WAL, if earlier frames are corrupt.
     begin: Option<Begin>,
     /// The position and offset after the last frame read, so that sequential reads need no search.
     cursor: Option<(Position, u64)>,
@@ -73,7 +73,7 @@ pub struct LocalWal {
     recovery: Recovery,
     bytes_read: u64,
     pub(super) timed: Option<(Arc<dyn Clock>, Arc<WalMeters>)>,
-    /// The segments that database file points into.
+    /// The segments that the database file points into.
     pub(super) values: Option<Arc<ValueFiles>>,
     pub(super) files: Arc<OpenFiles>,
     pub(super) last_appended: Option<FramePlace>,
@@ -298,7 +298,8 @@ impl Wal for LocalWal {
             None => self.fs.remove(&oldest.path).map(|()| None),
         });
         failpoint!(TrimSync, |error| self.fail(error));
-        // Sync the directory each time: if a crash kept an older segment but not a newer one, the WAL would have a gap.
+        // Sync the directory each time: if a crash kept an older segment but not a newer one, the WAL would lack
+        // frames.
         match unless_missing(gone.and_then(|spare| self.fs.sync_dir(&self.dir).map(|()| spare))) {
             Ok(spare) => self.spares.extend(spare),
             Err(error) if is_refusal(&error) && oldest.is_in_place() => return Ok(false),

@@ -1,4 +1,4 @@
-//! The files that a running log holds open, as other threads see them.
+//! The files that a running WAL holds open, as other threads see them.
 //!
 //! A deleted file goes on taking writes and syncs, so nothing fails when somebody deletes it. The WAL therefore looks
 //! for its active segment after each sync, and a thread of the keyspace looks for all files at intervals. That thread
@@ -30,7 +30,7 @@ const REPORTS_MAX: usize = 32;
 /// The pause before a repair. A deletion of the whole directory should not find new files in it.
 pub(crate) const SETTLE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Shared by one log, its value files and its keyspace.
+/// Shared by one WAL, its value files and its keyspace.
 #[derive(Debug, Default)]
 pub(crate) struct OpenFiles {
     wal: Mutex<WalView>,

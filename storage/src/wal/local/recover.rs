@@ -295,7 +295,7 @@ pub(super) struct RecoveryPlan {
 }
 
 impl RecoveryPlan {
-    /// Cuts a torn frame, removes an unfinished segment and makes the inspected log durable. Returns the spare files of
+    /// Cuts a torn frame, removes an unfinished segment and makes the inspected WAL durable. Returns the spare files of
     /// at least `spare_bytes`. Every step is safe to repeat after a crash.
     ///
     /// If a sync of the previous process failed, the last frame may exist only in the page cache, marked clean. No

@@ -1,4 +1,4 @@
-//! Repairs a running log whose files somebody has deleted, replaced or truncated.
+//! Repairs a running WAL whose files somebody has deleted, replaced or truncated.
 //!
 //! A file that has only lost its name is still open, so it is copied back. A file that has lost frames *cuts* the WAL:
 //! appends answer `Full` until the owner has saved what it needs from memory, and lets the WAL begin anew.
@@ -29,7 +29,7 @@ impl LocalWal {
         self.files.is_cut()
     }
 
-    /// Continues a cut log in a new segment, with space for a frame of `len` bytes. False if that is not possible now.
+    /// Continues a cut WAL in a new segment, with space for a frame of `len` bytes. False if that is not possible now.
     /// The caller gives up all earlier frames, and trims them once it has appended what replaces them.
     pub fn begin_anew(&mut self, len: usize, digest: Digest) -> Result<bool, Error> {
         assert!(self.is_cut(), "only a cut log begins anew");

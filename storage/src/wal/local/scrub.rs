@@ -1,4 +1,4 @@
-//! Checks the stored log for corruption in steps, while frames are appended and segments removed.
+//! Checks the stored WAL for corruption in steps, while frames are appended and segments removed.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -7,7 +7,7 @@
 //!      8     2  format, little-endian as every number here
 //!     10     2  how many sectors the offset of a frame is a multiple of, 1 or 8; zero in format 2, which means 1
 //!     12     4  which use of the file this is, from 1
-//!     16     8  log id
+//!     16     8  WAL id
 //!     24     8  position of the first frame
 //!     32    16  digest before that frame
 //!     48     8  length of the file

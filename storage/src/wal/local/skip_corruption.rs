@@ -1,4 +1,4 @@
-//! Opens a WAL past corruption in frames that database file already contains.
+//! Opens a WAL past corruption in frames that the database file already contains.
 //!
 //! Frames up to the position of the database file are no longer needed, but all later frames are. The offset of the
 //! first needed frame must be certain, or acknowledged data could be mistaken for the end of the WAL. The offset comes
@@ -105,8 +105,8 @@ pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, wal: WalId, held: Held, d
     Ok(Behind { plan, begin, stop })
 }
 
-/// Returns the segments with frames that database file lacks, the newest file if it has no header yet, and the error of
-/// a segment that cannot be opened.
+/// Returns the segments with frames that the database file lacks, the newest file if it has no header yet, and the
+/// error of a segment that cannot be opened.
 #[expect(clippy::type_complexity, reason = "three things that one walk over names finds")]
 fn needed(
     fs: &dyn FileSystem,
@@ -177,7 +177,7 @@ fn footing(buffer: &mut ReadBuffer, segment: &Segment, wal: WalId, wanted: Posit
             && head.position >= next.0
         {
             if head.position >= wanted {
-                // If this is a later frame, the walk from here reports the gap.
+                // If this is a later frame, the walk from here reports the missing frames.
                 return Ok(at);
             }
             // The header gives the length even if the content is corrupt.

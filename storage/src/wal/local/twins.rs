@@ -2,18 +2,18 @@
 //!
 //! A segment becomes a value file after its last frame, so the value file is right, and the segment is an older copy of
 //! it. That is checked frame by frame, because the copy of the value file may have been interrupted. Without its value
-//! file, such a segment ends before values that database file points to.
+//! file, such a segment ends before values that the database file points to.
 //!
 //! A copy in two passes without `rsync --delete` makes such a mixture:
 //!
 //! - It has every file of the later moment, and leftovers of the earlier one. A single node warns, and removes the
-//!   leftovers. A member treats a gap in its WAL as corruption.
+//!   leftovers. A member treats missing frames in its WAL as corruption.
 //! - It has `N.seg` beside `N.val`. The start keeps `N.val` if that has every frame of `N.seg`, and is refused
 //!   otherwise.
 //! - It has an older `N.seg`, but not its later version. The start is refused if large values are missing, and warns
 //!   otherwise.
 //! - An older copy was laid over a newer directory. The start is refused, unless the WAL continues the database file
-//!   without a gap.
+//!   with no frame missing.
 
 use std::path::{Path, PathBuf};
 
@@ -59,7 +59,7 @@ pub(super) fn check(fs: &dyn FileSystem, segments: &[Segment]) -> Result<(), Err
 
 impl LocalWal {
     /// Refuses an older copy of a segment whose later version is missing. `last_value` has the offset of the last value
-    /// in a segment that database file points to. Errors: `Corrupt`, `Io`.
+    /// in a segment that the database file points to. Errors: `Corrupt`, `Io`.
     pub(crate) fn check_reach(&self, last_value: impl Fn(Position) -> Option<u64>) -> Result<(), Error> {
         let Some((_, older)) = self.segments.split_last() else { return Ok(()) };
         for segment in older {

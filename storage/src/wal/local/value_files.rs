@@ -63,7 +63,7 @@ impl SegmentPin {
     }
 }
 
-/// The pinned segments of one log.
+/// The pinned segments of one WAL.
 #[derive(Debug)]
 pub(crate) struct ValueFiles {
     fs: Arc<dyn FileSystem>,
@@ -165,7 +165,7 @@ impl ValueFiles {
 
     /// Finds the files that an earlier process retired. Errors: `Corrupt` if a pinned file is missing; `Io`.
     pub(crate) fn find_retired(&self) -> Result<(), Error> {
-        // A member's log is trimmed meanwhile, and a listing may miss a file that is being renamed.
+        // A member's WAL is trimmed meanwhile, and a listing may miss a file that is being renamed.
         let mut pins = lock(&self.pins);
         let names = self.names()?;
         for name in &names {

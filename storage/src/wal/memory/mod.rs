@@ -1,4 +1,4 @@
-//! An in-memory log for simulations. It imitates the failures of a remote log service.
+//! An in-memory WAL for simulations. It imitates the failures of a remote log service.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,14 +12,14 @@ use crate::model::types::{Digest, Position, WalId};
 use crate::wal::frame::{Frame, FrameBuffer, MAX_FRAME_LEN};
 use crate::wal::{AppendError, StoredFrame, Wal};
 
-/// A log in memory. Clones share one log, so it survives a simulated restart.
+/// A WAL in memory. Clones share one WAL, so it survives a simulated restart.
 #[derive(Clone, Debug)]
 pub struct MemoryWal {
     shared: Arc<Mutex<SharedLog>>,
 }
 
 impl MemoryWal {
-    /// An empty log that begins at position 1.
+    /// An empty WAL that begins at position 1.
     pub fn new(id: WalId) -> MemoryWal {
         MemoryWal { shared: Arc::new(Mutex::new(SharedLog::new(id))) }
     }
@@ -39,7 +39,7 @@ impl MemoryWal {
         self.lock().full = full;
     }
 
-    /// Makes the log fail permanently.
+    /// Makes the WAL fail permanently.
     pub fn fail(&self) {
         let reason = "the simulated log failed".to_owned();
         self.lock().failure = Some(Error::Io { doing: "using the log".to_owned(), reason });
@@ -73,7 +73,7 @@ impl MemoryWal {
     }
 
     fn lock(&self) -> MutexGuard<'_, SharedLog> {
-        // A test that panicked elsewhere leaves the log as usable as it was.
+        // A test that panicked elsewhere leaves the WAL as usable as it was.
         lock(&self.shared)
     }
 }
@@ -155,9 +155,9 @@ impl Wal for MemoryWal {
 pub enum Trick {
     /// Nothing special.
     None,
-    /// The answer is `Unknown`; the frame is in the log or is not.
+    /// The answer is `Unknown`; the frame is in the WAL or is not.
     LoseAnswer {
-        /// True if the frame is in the log.
+        /// True if the frame is in the WAL.
         appended: bool,
     },
     /// The answer is good, and a copy of the frame arrives later, at a position of its own.

@@ -41,8 +41,8 @@ fn places(bench: &Bench) -> Vec<(usize, u64)> {
     bench.acknowledged.iter().map(place).collect()
 }
 
-/// Everything that database file lacks is there, what it holds is not offered, and the WAL goes on, also at the next
-/// start.
+/// Everything that the database file lacks is there, what it holds is not offered, and the WAL goes on, also at the
+/// next start.
 fn check(disk: &SimFs, bench: &Bench, held: Held) {
     let mut wal = open_behind(disk, held).unwrap();
     let next = held.position.next();

@@ -57,7 +57,7 @@ impl Encoding {
     }
 }
 
-/// The encoding that an intact history row announces. Cheap for other rows.
+/// The encoding that an intact row of `changes` announces. Cheap for other rows.
 pub(crate) fn encoding(key: &[u8], row: &[u8]) -> Option<Encoding> {
     if is_chunk(key) || !matches!(row.get(CHECKSUM_BYTES), Some(&(COMPRESSED | DELTA))) {
         return None;

@@ -3,11 +3,11 @@
 //!
 //! The file is a set of B-trees in redb, called tables. Two orders are needed, so there are two main tables. A read
 //! asks for a key at a revision, and uses `index`. A watch and a compaction walk the revisions, and use `changes`. One
-//! commit writes or deletes a version in both.
+//! commit writes or deletes a version in both. Unlike etcd, the store keeps no index of all keys in memory.
 //!
-//! An entry in `index` is a tombstone, or a put with its version triple: the create revision and the version are in the
-//! payload, and the mod revision is `main`. A value of up to `INLINE_MAX_BYTES` lies in `index` too, and a larger one
-//! in `changes`. `main` and `sub` are the revision, and the number of the change within it.
+//! `main` and `sub` are a version's revision, and the number of the change within it. An entry in `index` is a
+//! tombstone, or a put with its version triple: the create revision and the version are in the payload, and the mod
+//! revision is `main`. A value of up to `INLINE_MAX_BYTES` lies in `index` too, and a larger one in `changes`.
 //!
 //! In the diagrams, `·` separates fields, and a number without a type is a varint. Fixed-width numbers are big-endian,
 //! so their bytes sort as the numbers do. `!` inverts a number's bits, and `[ ]` marks an optional field.
@@ -21,8 +21,8 @@
 //!
 //! # `index` and `kept_index`
 //!
-//! Both have the same rows. A row moves to `kept_index` once only *kept history* needs it: the compacted versions that
-//! `db/write/sweep.rs` spares. So a read of the present does not have to pass it.
+//! Both have the same format. A row moves to `kept_index` once only *kept history* needs it: the compacted versions
+//! that `db/write/sweep.rs` spares. So a read of the present does not have to pass it.
 //!
 //! ```text
 //! key      user key with 0x00 → 0x00 0xFF · 0x00 0x01 · !main i64 · !sub i64
@@ -37,8 +37,8 @@
 //! puts the newest row first. So one seek to (key, revision) finds the row with the newest version at or below that
 //! revision. The row repeats the length of a value in `changes`, so that bytes are counted without fetching the value.
 //!
-//! A run stores the key once for many versions, and its row is named by the oldest. So the seek lands on the run that
-//! contains the revision.
+//! A run stores the user key once for many versions, and the row's key has the revision of the oldest. So the seek
+//! skips the runs that begin above the revision, and lands on the one that contains it.
 //!
 //! The newest entry's `distance` is its revision minus that of the row's key. Any other entry's `distance` is the next
 //! newer revision minus its own. Each flag omits a field:
@@ -55,6 +55,7 @@
 //! In the file and in errors, this table is named `history`. A value that would overflow a page is cut into *chunks*,
 //! because redb rounds a large row up to a power of two. A very large value may stay in its file of the WAL (a
 //! *segment*), which is then kept as a *value file*. A *delta* describes a value by the key's next version.
+//! A delta or a compressed value is a list of *steps*, each of which appends some bytes (`db/codec/mod.rs`).
 //!
 //! ```text
 //! key      main i64 · sub i64
@@ -64,7 +65,7 @@
 //!          2  value
 //!          3  value length · first chunk                         the value continues in further rows
 //!          4  segment · offset · length u32 · crc u32            the value lies in a value file
-//!          5  value length · crc u32 · steps length · first chunk of the steps    compressed; see `codec`
+//!          5  value length · crc u32 · steps length · first chunk of the steps    compressed
 //!          6  main · sub · the fields of kind 5                  a delta from the version at main and sub
 //!
 //! further chunks, numbered from 1, directly after the row that they continue:
@@ -74,8 +75,9 @@
 //!
 //! # The small tables
 //!
-//! `writers` has the last frame of the WAL that was applied for each member, and `marks` the times of revisions. `meta`
-//! has the WAL position of the last flush, where the replay after a crash begins, and the compacted revision.
+//! `writers` names the last applied frame that each member wrote: by the count of its process, that process's random
+//! id, and the frame's number. `marks` has the times of revisions. `meta` has the WAL position of the last flush, after
+//! which a replay begins, and the compacted revision. The files named below are in `db/schema/`, or else in `db/`.
 //!
 //! ```text
 //! leases      id i64                → ttl i64 · remaining_ms i64 · since_ms u64 · renewed_at u64 · flags u8
@@ -117,7 +119,7 @@ pub(crate) use key::{
 };
 pub(crate) use names::{Quoted, row_name};
 
-// The kinds of rows in `changes`. `index` shares the first three.
+// The kinds of rows in `changes`. `index` shares the first three; its kind 3 is a run.
 const TOMBSTONE: u8 = 0;
 const INLINE: u8 = 1;
 const IN_CHANGES: u8 = 2;
@@ -131,7 +133,7 @@ pub(crate) const CHECKSUM_BYTES: usize = 4;
 /// The initial buffer for a row of unknown length; most rows fit.
 const SMALL_ROW_BYTES: usize = 64;
 
-/// A row's key, and its value with the checksum.
+/// A row's key, and its checksum with the payload.
 pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
 /// What the first row of a version in `changes` says about the value.

@@ -245,7 +245,7 @@ impl InFlight {
         Some(frame)
     }
 
-    /// Takes the frame that a single node's log has refused. The next frame gets its number.
+    /// Takes the frame that a single node's WAL has refused. The next frame gets its number.
     pub(super) fn take_refused(&mut self) -> OwnFrame {
         self.slots.pop_front().expect("the log refuses only a frame that it was given").frame
     }

@@ -16,10 +16,10 @@
 //!                  round.arrived
 //! 2 admit              ├<──> parking        Trim, once, before a command is parked
 //!                    ready <────────┐
-//! 3 plan_frames        │            │       Wait for space for deletions, for the window, then for memory
+//! 3 plan_frames        │            │       Wait for space for deletions, for a slot, then for memory
 //!                  a frame draft ───┤       Commit; stage 3 repeats until `ready` is empty
 //!                      │            │
-//!                    window ────────┘       Propose, on a member
+//!                  in flight ───────┘       Propose, on a member
 //! 4 end_round          │                    Wait for the next round, or Stop
 //!                  their replies
 //! ```
@@ -41,7 +41,7 @@
 //!
 //! # On a member
 //!
-//! The *window* (`in_flight.rs`) contains the frames in flight: up to eight on a slow disk. A write must not take
+//! Each frame *in flight* (`in_flight.rs`) takes a *slot*: there are up to eight on a slow disk. A write must not take
 //! effect long after its caller has given up. So the planner drops such a command. If the command is in flight already,
 //! the planner proposes a *fence*, behind which `apply` skips every copy of its frame.
 
@@ -94,7 +94,7 @@ const TIME_TICK_MIN: Duration = Duration::from_secs(1);
 /// What the committer does next.
 #[derive(Debug)]
 pub(crate) enum Action {
-    /// Encode this frame, and add it to the window, unless it is empty.
+    /// Encode this frame, and put it in flight, unless it is empty.
     Commit(OwnFrame),
     Propose(Proposal),
     /// Apply the next committed frame of a shared log.
@@ -121,7 +121,7 @@ pub(crate) struct Wait {
 pub(crate) enum Awaited {
     /// The next round. Only this wait takes commands from the queue.
     Commands,
-    /// A free slot in the window.
+    /// A free slot among the frames in flight.
     InFlight,
     /// The delay of one frame while memory is nearly full.
     Slowdown,
@@ -146,7 +146,7 @@ struct Round {
     pending_stage: Option<Due>,
     /// The round may still add a frame that only records the time.
     may_log_time: bool,
-    /// When the window first had a slot for the next frame.
+    /// When a slot was first free for the next frame.
     frame_begun: Option<Duration>,
     top_up: TopUp,
 }
@@ -279,7 +279,7 @@ impl Planner {
         Some(frame)
     }
 
-    /// Call this after a single node's log has refused the frame in flight. Returns that frame.
+    /// Call this after a single node's WAL has refused the frame in flight. Returns that frame.
     pub(crate) fn on_refused(&mut self) -> OwnFrame {
         self.expiry_failed = true;
         self.round.takes_expiries = false;
@@ -463,7 +463,7 @@ impl Planner {
         }
     }
 
-    /// Waits until the window has a slot for the next frame, and then tops the round up if it had to wait.
+    /// Waits until a slot is free for the next frame, and then tops the round up if it had to wait.
     fn await_slot(&mut self, state: &StoreState, has_expiries: bool) -> Option<Action> {
         if let Some(wait) = self.await_in_flight(state, has_expiries) {
             if self.round.top_up == TopUp::Possible {
@@ -480,7 +480,7 @@ impl Planner {
         None
     }
 
-    /// The wait for a slot in the window, if the next frame needs one. A frame with expiries waits for an empty window,
+    /// The wait for a free slot, if the next frame needs one. A frame with expiries waits until none is in flight,
     /// because expiries are planned from the effects of all earlier frames.
     fn await_in_flight(&self, state: &StoreState, has_expiries: bool) -> Option<Action> {
         if self.in_flight.is_empty() {
@@ -625,7 +625,7 @@ impl Planner {
         if state.end.is_some() && is_drained && self.in_flight.is_empty() {
             return Action::Stop(QueueEnd::Orderly);
         }
-        // Commands stay in the queue until the window has a slot, so that the next frame takes them all.
+        // Commands stay in the queue until a slot is free, so that the next frame takes them all.
         if let Some(wait) = self.await_in_flight(state, false) {
             return wait;
         }

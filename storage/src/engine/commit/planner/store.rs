@@ -62,7 +62,7 @@ pub(crate) struct StoreState {
     pub(crate) peers: Option<PeerState>,
     /// When the next lease runs out; `None` also if another member expires the leases.
     pub(crate) next_expiry: Option<Duration>,
-    /// A file of a single node's log may be gone. The WAL repairs itself with the next frame.
+    /// A file of a single node's WAL may be gone. The WAL repairs itself with the next frame.
     pub(crate) is_wal_suspect: bool,
     /// The position of the database file.
     pub(crate) flushed: Position,

@@ -67,7 +67,7 @@ impl Defragmenter {
         // One segment stays, in whole pages.
         let segment_bytes = self.settings.segment_bytes.next_multiple_of(4096);
         let wal = status.size_bytes.saturating_sub(status.db_bytes).saturating_sub(segment_bytes);
-        // A small deletion may free most of the file, but only after a flush. So it counts as log to release.
+        // A small deletion may free most of the file, but only after a flush. So it counts as WAL to release.
         let flushed = keyspace.inner.shared.view().sources.db.applied().revision;
 
         Ok(Sizes {

@@ -334,7 +334,7 @@ impl World {
 enum Fate {
     Lost,
     Repeated,
-    /// It arrives behind all other frames of the window.
+    /// It arrives behind all other frames in flight.
     Delayed,
     /// It arrives when everything else is over.
     Late,
