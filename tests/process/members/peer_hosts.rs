@@ -72,6 +72,18 @@ impl Cluster {
         }
     }
 
+    /// Stops the member, and sees its next start refused for its certificate.
+    async fn expect_refusal(&mut self, nth: usize) {
+        self.fleet.stop(nth).await;
+
+        let server = &mut self.fleet.servers[nth];
+        server.program = program();
+        server.spawn();
+        assert!(server.answers_or_ends().await.is_some_and(|status| status.code() == Some(1)), "{}", server.log());
+        let log = server.log();
+        assert!(["would refuse this one", ELSEWHERE, SKIP].iter().all(|part| log.contains(part)), "{log}");
+    }
+
     /// True if the member's peer URL answers a certificate for these hosts.
     async fn admits(&self, nth: usize, hosts: &[&str]) -> bool {
         let mut config = self.ca.client_config(Some(&self.ca.issue("guest", hosts, |_| ())));
@@ -110,13 +122,7 @@ async fn an_unchecked_member_with_a_fitting_certificate_starts_and_checks_its_ca
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unchecked_member_with_a_certificate_for_another_host_refuses_to_start_and_both_remedies_work() {
     let mut cluster = Cluster::unchecked(ELSEWHERE).await;
-    cluster.fleet.stop(0).await;
-
-    let server = &mut cluster.fleet.servers[0];
-    server.spawn();
-    assert!(server.answers_or_ends().await.is_some_and(|status| status.code() == Some(1)), "{}", server.log());
-    let log = server.log();
-    assert!(["would refuse this one", ELSEWHERE, SKIP].iter().all(|part| log.contains(part)), "{log}");
+    cluster.expect_refusal(0).await;
     assert!(!cluster.marker(0).exists());
 
     cluster.fleet.servers[0].give(&[SKIP]);
@@ -127,4 +133,36 @@ async fn an_unchecked_member_with_a_certificate_for_another_host_refuses_to_star
     cluster.restart(1).await;
     assert!(!cluster.admits(1, &[ELSEWHERE]).await);
     cluster.fleet.check_equal(&[0, 1, 2]).await;
+}
+
+/// The script `upgrade` runs this.
+mod upgrade {
+    use super::super::fleet::eventually;
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_only_member_with_a_certificate_for_another_host_refuses_to_start() {
+        let Some(older) = std::env::var_os("STERNPOST_TEST_OLDER_BINARY") else {
+            kit::skip("needs an older server: run tests/process/members/upgrade");
+            return;
+        };
+        let mut cluster = Cluster::unchecked(HERE).await;
+        give_pair(&mut cluster.fleet.servers[0], "peer-client", &cluster.ca.issue("member", &[ELSEWHERE], |_| ()));
+        for nth in 0..3 {
+            cluster.fleet.servers[nth].program = older.clone().into();
+            cluster.restart(nth).await;
+        }
+
+        // Its callers have passed, so 0.8.0 gives the file to this very member.
+        eventually(async || std::fs::metadata(cluster.marker(0))).await;
+        cluster.expect_refusal(0).await;
+
+        cluster.call_as(HERE);
+        cluster.start(0).await;
+        for nth in 1..3 {
+            cluster.fleet.servers[nth].program = program();
+            cluster.restart(nth).await;
+        }
+        cluster.fleet.check_equal(&[0, 1, 2]).await;
+    }
 }

@@ -35,6 +35,8 @@ async fn restored(files: [&Path; 3]) -> Fleet {
     let all = format!("--initial-cluster={}", entries.join(","));
     for (nth, file) in files.into_iter().enumerate() {
         restore(file, &fleet.servers[nth].data(), &[&format!("--name=m{nth}"), &all]).printed();
+        let marker = std::fs::read(fleet.servers[nth].data().join("peers-checked")).unwrap();
+        assert!(!marker.is_empty(), "a check of its certificate could refuse the restored member");
     }
     fleet
 }

@@ -1,13 +1,22 @@
 //! Refuses the start of a member whose certificate the other members would refuse, because it is for another host.
 //!
-//! A directory without the file `peers-checked` was restored, or its cluster has run without that check. Such a
-//! member would start and be locked out, and a rolling upgrade would lose its quorum at the next member.
+//! Up to 0.8.0, a cluster could run without that check. Such a member would start and be locked out, and a rolling
+//! upgrade would lose its quorum at the next member. The file `peers-checked` says what is known:
+//!
+//! | the file | means | the start |
+//! |---|---|---|
+//! | is missing | the cluster may depend on wrong certificates | checks |
+//! | is empty | all callers of this member have passed under 0.8.0, but its own certificate may be the only wrong one | checks, unless a NAT may hide the member's address |
+//! | has a text | this member has started with the check, or was restored | does not check |
 
+use std::net::UdpSocket;
 use std::path::Path;
 
 use rpc_net::edge::host_name;
 use rpc_net::edge::member_url::MemberUrl;
-use storage::dir::Entry;
+use storage::Error;
+use storage::dir::{Entry, locate, write_atomic};
+use storage::fs::{FileSystem, RealFs};
 use tokio::runtime::Handle;
 use tracing::warn;
 
@@ -17,11 +26,12 @@ use crate::settings::MemberSettings;
 use crate::start_error::StartError;
 
 const MARKER: MarkerFile = MarkerFile(Entry::PeersChecked);
+const SETTLED: &str = "A start need not check this member's certificate.\n";
 
 /// For a start that has found the files of a member in `dir`. Blocks; needs a runtime.
 pub(super) fn check_once(settings: &MemberSettings, records: &OpenRecords, dir: &Path) -> Result<(), StartError> {
-    let marker = MARKER.path(dir);
-    if marker.exists() || settings.force_new_cluster {
+    let marker = MARKER.read(dir)?;
+    if marker.as_deref().is_some_and(|text| !text.is_empty()) || settings.force_new_cluster {
         return Ok(());
     }
 
@@ -29,14 +39,17 @@ pub(super) fn check_once(settings: &MemberSettings, records: &OpenRecords, dir: 
     let own_row = table.members.get(&records.own.from);
     let own_urls = own_row.iter().flat_map(|row| &row.peer_urls).chain(&settings.peer_urls);
     let own_hosts: Vec<&str> = own_urls.filter_map(|url| tls_host(url)).collect();
-    let others = table.members.iter().filter(|(id, _)| **id != records.own.from);
+    if marker.is_some() && !own_hosts.iter().any(|host| is_this_machine(host)) {
+        return Ok(());
+    }
 
+    let others = table.members.iter().filter(|(id, _)| **id != records.own.from);
     for host in others.flat_map(|(_, row)| &row.peer_urls).filter_map(|url| tls_host(url)) {
         if let Err(wrong) = Handle::current().block_on(settings.trust.check_own_host(&own_hosts, host)) {
             return Err(StartError::Refused(format!(
                 "the other members would refuse this one: {wrong} on all members; if a NAT gives this member an \
-                 address of its certificate, create the empty file {}",
-                marker.display()
+                 address of its certificate, write a line of any text into {}",
+                MARKER.path(dir).display()
             )));
         }
     }
@@ -45,15 +58,37 @@ pub(super) fn check_once(settings: &MemberSettings, records: &OpenRecords, dir: 
 
 /// Spares later starts the check, so that they do not depend on DNS. Blocks. A full disk must not stop the member.
 pub(super) fn mark_checked(dir: &Path) {
-    if !MARKER.path(dir).exists()
-        && let Err(error) = MARKER.write(dir, "")
-    {
+    if matches!(MARKER.read(dir), Ok(Some(text)) if !text.is_empty()) {
+        return;
+    }
+    if let Err(error) = write_marker(&RealFs, dir) {
         warn!(%error, "the next start will compare this member's certificate with its address again");
     }
+}
+
+/// A restore calls this too. The check can err, and must not delay a recovery, which has no quorum to lose.
+pub(super) fn write_marker(fs: &dyn FileSystem, dir: &Path) -> Result<(), Error> {
+    let path = MARKER.path(&locate(fs, dir));
+    write_atomic(fs, &path, SETTLED.as_bytes()).map_err(|error| Error::io(format!("write {}", path.display()), &error))
+}
+
+/// False behind a NAT, where a member advertises an address that it does not have. Blocks, and sends nothing.
+fn is_this_machine(host: &str) -> bool {
+    UdpSocket::bind((host, 0)).is_ok()
 }
 
 /// `None` for a URL without TLS.
 fn tls_host(url: &str) -> Option<&str> {
     let url = MemberUrl::parse(url)?;
     if url.scheme == "https" { Some(host_name(url.address)) } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_address_of_a_nat_is_not_this_machine() {
+        assert_eq!(["127.0.0.1", "localhost", "192.0.2.7"].map(is_this_machine), [true, true, false]);
+    }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use cluster::{MemberTable, RaftStore};
 use storage::{Digest, Environment, Error, MemberDirectory, MemberId, Options, Position, RecoveredState};
 
+use super::own_certificate;
 use crate::settings::{MemberEntry, cluster_id, initial_member_id, short_hash};
 use rpc_net::edge::peer_urls;
 
@@ -62,6 +63,7 @@ impl MemberEntry {
         let store = RaftStore::open(directory.open_records()?)?;
         store.found(directory.flushed()?.unwrap_or_default(), self.table.clone())?;
         directory.become_member(cluster, self.id)?;
+        own_certificate::write_marker(environment.fs.as_ref(), dir)?;
         Ok((cluster, self.id))
     }
 }

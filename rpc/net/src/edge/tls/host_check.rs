@@ -51,7 +51,7 @@ impl PeerTrust {
         loop {
             let mut verdict = Ok(());
             for source in &sources {
-                verdict = verify(&hosts, *source, &NamesAtPeer { own_hosts }).await;
+                verdict = verify(&hosts, *source, &NamesAtPeer { own_hosts, source: *source }).await;
                 if verdict.is_ok() {
                     break;
                 }
@@ -91,11 +91,21 @@ fn source_towards(peer: IpAddr, wanted: Option<IpAddr>) -> Option<IpAddr> {
 /// The names as another member sees them. It has dialled this one, which counts for a wildcard.
 struct NamesAtPeer<'a> {
     own_hosts: &'a [&'a str],
+    /// The address from which this member calls that one.
+    source: IpAddr,
 }
 
 impl NameService for NamesAtPeer<'_> {
     async fn addresses_of(&self, host: &str) -> Vec<IpAddr> {
-        SystemNames.addresses_of(host).await
+        let mut addresses = SystemNames.addresses_of(host).await;
+
+        // Debian's /etc/hosts gives a machine's own name a loopback address. Another machine gets a different answer,
+        // which cannot be seen from here, and so is no reason to refuse a start.
+        let is_hidden = self.own_hosts.contains(&host) && addresses.iter().any(IpAddr::is_loopback);
+        if is_hidden && !self.source.is_loopback() {
+            addresses.push(self.source);
+        }
+        addresses
     }
 
     async fn name_of(&self, address: IpAddr) -> Option<String> {
@@ -115,6 +125,17 @@ mod tests {
     async fn the_system_resolves_the_name_of_a_caller_at_a_socket_for_both_families() {
         let hosts = CertifiedHosts { names: vec!["localhost".to_owned()], ..CertifiedHosts::default() };
         verify(&hosts, Ipv4Addr::LOCALHOST.to_ipv6_mapped().into(), &SystemNames).await.expect("it is that host");
+    }
+
+    #[tokio::test]
+    async fn an_own_name_with_a_loopback_address_leads_here_from_another_machine() {
+        for (own_host, source, leads_here) in
+            [("localhost", "192.0.2.1", true), ("other.test", "192.0.2.1", false), ("localhost", "127.0.0.9", false)]
+        {
+            let source = source.parse().expect("an address");
+            let addresses = NamesAtPeer { own_hosts: &[own_host], source }.addresses_of("localhost").await;
+            assert_eq!(addresses.contains(&source), leads_here, "{own_host} from {source}");
+        }
     }
 
     #[test]
