@@ -239,6 +239,18 @@ async fn check_members(minor: u16) {
     check_servers(minor, &mut servers).await;
 }
 
+#[tokio::test]
+async fn a_start_that_fails_after_an_upgrade_says_so() {
+    let dir = unpack(5, "single");
+    let mut server = Server::prepare(FLAGS).on(dir.path().join("m1"));
+    // A start removes a file of this name, and cannot remove a folder.
+    std::fs::create_dir(server.data().join("forced")).unwrap();
+
+    server.spawn();
+    assert!(server.answers_or_ends().await.is_some(), "{}", server.log());
+    assert!(server.log().contains("failed after it began to upgrade the files"), "{}", server.log());
+}
+
 macro_rules! releases {
     ($($name:ident: $minor:literal,)*) => {$(
         #[tokio::test]

@@ -121,11 +121,16 @@ impl<'a> Start<'a> {
         let fs = Arc::clone(&self.opening.environment.fs);
         let dir = self.data_dir.clone();
         let before = inspect(fs.as_ref(), &dir);
+        let was_old = storage::upgrade::is_due(fs.as_ref(), &dir);
         let new_entries = NewEntries::missing_in(fs.as_ref(), &dir);
 
         self.take_steps(row, &before.contents).inspect_err(|error| {
             if matches!(error, StartError::CannotJoin(_)) {
                 new_entries.remove(fs.as_ref());
+            }
+            // An open that fails reports none of its upgrade's steps.
+            if was_old && !storage::upgrade::is_due(fs.as_ref(), &dir) {
+                warn!("the start has failed after it began to upgrade the files; 0.8.0 opens them, and 0.5.0 does not");
             }
         })
     }
