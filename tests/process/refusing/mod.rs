@@ -26,6 +26,28 @@ async fn a_second_server_on_the_same_directory_is_refused_and_harms_nothing() {
 }
 
 #[tokio::test]
+async fn a_wal_of_a_newer_format_is_refused_without_the_advice_to_salvage_it() {
+    const FORMAT_AT: usize = 8;
+    const CHECKSUM_AT: usize = 56;
+
+    let mut server = Server::start(&[]).await;
+    let put = PutRequest { key: b"a".to_vec(), ..Default::default() };
+    let _: PutResponse = unary(&server.channel(), "/etcdserverpb.KV/Put", put).await.expect("a put");
+    server.kill();
+
+    let segment = server.data().join("segments/0000000000000001.seg");
+    let mut bytes = std::fs::read(&segment).expect("the first segment");
+    bytes[FORMAT_AT] = 99;
+    let checksum = crc32fast::hash(&bytes[..CHECKSUM_AT]).to_le_bytes();
+    bytes[CHECKSUM_AT..][..checksum.len()].copy_from_slice(&checksum);
+    std::fs::write(&segment, bytes).expect("the segment is writable");
+
+    let ended = sternpost("verify").arg(server.data()).run();
+    ended.check(1, "use a newer release");
+    assert!(!ended.stderr.contains("--salvage"), "{}", ended.stderr);
+}
+
+#[tokio::test]
 async fn a_directory_with_the_data_of_another_store_is_refused_and_left_alone() {
     let server = Server::prepare(&[]);
     let data = server.scratch().join("foreign");

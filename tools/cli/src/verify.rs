@@ -58,6 +58,11 @@ fn verify(dir: &Path) -> Result<String, CommandError> {
     if report.damage.is_empty() {
         return Ok(format!("sound {line}"));
     }
+    // That is no corruption, and a salvage would refuse it too.
+    if let Some(newer) = report.damage.iter().find(|error| matches!(error, Error::NewerFormat { .. })) {
+        return Err(newer.to_string().into());
+    }
+
     let corruption: Vec<String> = report.damage.iter().map(ToString::to_string).collect();
     Err(format!("{}; {} ({line})", corruption.join("; "), next_step(dir)).into())
 }
