@@ -80,6 +80,8 @@ pub(crate) struct ObjectFacts {
     pub(crate) is_generated: bool,
     /// kubectl or Helm manages one of its fields.
     pub(crate) is_manual: bool,
+    /// kubectl or Helm set its owners, as `kubectl create job --from` does. So no controller made it, or makes it again.
+    has_manual_owners: bool,
     /// It is marked as an object that a running apiserver makes again.
     is_automanaged: bool,
 }
@@ -138,10 +140,16 @@ impl ObjectFacts {
             .any(|one| ["Complete", "Failed"].contains(&text(one, "/type")) && text(one, "/status") == "True");
         let mut managers: Vec<&str> = items(object, MANAGERS).iter().map(|entry| text(entry, "/manager")).collect();
         managers.retain(|manager| *manager != UNDO_MANAGER);
+        let owner_entries = items(object, MANAGERS)
+            .iter()
+            .filter(|entry| entry.pointer("/fieldsV1/f:metadata/f:ownerReferences").is_some());
+        let owner_managers: Vec<&str> = owner_entries.map(|entry| text(entry, "/manager")).collect();
 
         ObjectFacts {
             is_generated: are_controllers(&managers),
             is_manual: managers.iter().any(|manager| is_manual(manager)),
+            has_manual_owners: !owner_managers.is_empty()
+                && owner_managers.iter().all(|manager| is_manual(manager) && *manager != UNDO_MANAGER),
             is_automanaged: AUTOMANAGED.iter().any(|mark| text(object, mark) == "true"),
             is_finished: match text(object, "/kind") {
                 "Job" => is_finished,
@@ -199,7 +207,7 @@ impl ObjectFacts {
         if let Some(kind) = Ephemeral::in_folder(folder) {
             return Some(Upkeep::Ephemeral(kind));
         }
-        let controller = self.owners.iter().find(|owner| owner.is_controller);
+        let controller = self.owners.iter().find(|owner| owner.is_controller && !self.has_manual_owners);
         match folder {
             "ranges" | "ipaddresses" => Some(Upkeep::Repaired),
             _ if self.is_automanaged => Some(Upkeep::Repaired),
