@@ -95,6 +95,24 @@ async fn a_leader_behind_a_small_mtu_is_replaced_and_leads_again_once_it_is_mend
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_of_three_members_serve_reads_although_the_connection_for_entries_is_lost_for_good() {
+    let mut fleet = Fleet::bootstrap("http", &["--election-timeout=2000"]).await;
+    let [leader, follower, down] = fleet.roles().await;
+    fleet.servers[down].kill();
+    fleet.put(follower, "colour", "blue").await;
+
+    fleet.wiring.send_modify(|wiring| wiring.breaks_for_good = true);
+    // The put waits for longer than a leader stays without a quorum's answers.
+    assert!(fleet.client(leader).await.put("large", "x".repeat(100_000), None).await.is_err());
+    for nth in [leader, follower] {
+        assert_eq!(fleet.get(nth, "colour").await.as_deref(), Some("blue"));
+    }
+
+    fleet.wiring.send_modify(|wiring| wiring.breaks_for_good = false);
+    fleet.put(follower, "colour", "red").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_node_becomes_three_members_and_a_single_node_again() {
     let mut fleet = Fleet::default();
     fleet.prepare("http", &[]).await;

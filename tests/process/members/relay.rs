@@ -20,6 +20,8 @@ pub(super) struct Wiring {
     pub(super) cuts: BTreeSet<(usize, usize)>,
     /// A member whose connections stall at their first large message, as behind a wrong MTU.
     pub(super) small_mtu: Option<usize>,
+    /// A large message breaks its connection, and no new one opens, as with TLS behind a wrong MTU.
+    pub(super) breaks_for_good: bool,
 }
 
 /// Passes connections on to member `to` at `port`.
@@ -30,6 +32,9 @@ pub(super) async fn relay(listener: TcpListener, to: usize, port: u16, wiring: w
 }
 
 async fn pass_on(mut caller: TcpStream, to: usize, port: u16, mut wiring: watch::Receiver<Wiring>) -> io::Result<()> {
+    if wiring.borrow().breaks_for_good {
+        return Ok(());
+    }
     let mut member = TcpStream::connect(("127.0.0.1", port)).await?;
     caller.set_nodelay(true).and(member.set_nodelay(true))?;
     let ((mut calls, mut back), (mut answers, mut onward)) = (caller.split(), member.split());
@@ -38,6 +43,9 @@ async fn pass_on(mut caller: TcpStream, to: usize, port: u16, mut wiring: watch:
     let forth = async {
         let (mut buffer, mut from) = (vec![0; 64 << 10], None);
         while let len @ 1.. = calls.read(&mut buffer).await? {
+            if len >= LARGE_BYTES && wiring.borrow().breaks_for_good {
+                break;
+            }
             // The greeting has the sender's URL.
             let index_of =
                 |url: &String| buffer[..len.min(1024)].windows(url.len()).position(|part| part == url.as_bytes());

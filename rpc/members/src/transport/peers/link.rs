@@ -39,13 +39,14 @@ impl fmt::Debug for OpenLinks {
     }
 }
 
-/// Both lanes to a member. They end together.
+/// Both lanes to a member. They end when the lane of the signals fails.
 pub(super) struct Lanes {
     pub(super) signals: LaneEntrance,
     pub(super) entries: LaneEntrance,
 }
 
 /// Raft's end of a lane.
+#[derive(Clone)]
 pub(super) struct LaneEntrance {
     pub(super) queue: mpsc::Sender<PeerMessage>,
     pub(super) connection: EagerHandle,
@@ -107,8 +108,29 @@ impl Peers {
         let Err(why) = tokio::select! {
             biased;
             ended = self.run_lane(to, signals) => ended,
-            ended = self.run_lane(to, entries) => ended,
+            never = self.keep_entries_lane(to, entries) => Ok(never),
         };
+        self.pause_after_failure(to, turn, why).await;
+    }
+
+    /// Replaces the lane of the entries whenever it fails, and leaves the signals their connection. Behind a wrong MTU,
+    /// they would get no new one: a post-quantum handshake needs large packets too.
+    async fn keep_entries_lane(&self, to: MemberId, mut exit: LaneExit) -> Infallible {
+        loop {
+            let turn = self.url_turn(to);
+            let Err(why) = self.run_lane(to, exit).await;
+            self.pause_after_failure(to, turn, why).await;
+
+            let (entries, next) = open_lane(Lane::Entries, &Handle::current());
+            if let Some((lanes, _)) = self.links.0.lock().get_mut(&to) {
+                *lanes = Arc::new(Lanes { signals: lanes.signals.clone(), entries });
+            }
+            exit = next;
+        }
+    }
+
+    /// Reports the failure of a lane, and waits until it may connect again.
+    async fn pause_after_failure(&self, to: MemberId, turn: usize, why: DialError) {
         self.handle.get().inspect(|handle| handle.report_broken_link(to));
         self.metrics.peers.failed(to);
         self.try_next_url(to, turn);
