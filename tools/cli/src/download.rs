@@ -4,6 +4,7 @@ use std::io::{IsTerminal, stdout};
 use std::path::PathBuf;
 
 use clap::Args;
+use futures_util::TryStreamExt;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::status;
 use storage::SnapshotInfo;
@@ -37,9 +38,9 @@ pub(super) fn snapshot(connection: &Connection, args: &SaveArgs) -> Result<Optio
     let refused = |refusal: Status| client.explain(refusal);
     let fetch = |append: snapshot_file::AppendBytes<'_>| {
         runtime.block_on(async {
-            let mut messages =
-                client.stream("/etcdserverpb.Maintenance/Snapshot", pb::SnapshotRequest {}).await.map_err(refused)?;
-            while let Some(chunk) = messages.message().await.map_err(refused)? {
+            let call = client.etcd_stream("/etcdserverpb.Maintenance/Snapshot", pb::SnapshotRequest {});
+            let mut messages = call.await.map_err(refused)?;
+            while let Some(chunk) = messages.try_next().await.map_err(refused)? {
                 let pb::SnapshotResponse { blob, remaining_bytes, .. } = chunk;
                 append(&blob, remaining_bytes)?;
             }

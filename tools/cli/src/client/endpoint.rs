@@ -219,7 +219,7 @@ mod tests {
     use hyper_util::server::conn::auto::Builder;
     use hyper_util::service::TowerToHyperService;
     use prost::Message;
-    use rpc_wire::pb::etcdserverpb::AuthenticateResponse;
+    use rpc_wire::pb::etcdserverpb::{AuthenticateResponse, SnapshotRequest, SnapshotResponse, WatchResponse};
     use rpc_wire::raw_reply;
     use storage::access::AccessError;
     use tokio::net::TcpListener;
@@ -317,6 +317,47 @@ mod tests {
         let (client, _) = log_in(vec![server.await], &AuthenticateRequest::default()).await.expect("a login");
         let reply: Result<StatusResponse, _> = client.call("/etcdserverpb.Maintenance/Status", StatusRequest {}).await;
         assert_eq!(reply.expect("the third token is valid").leader, 7);
+    }
+
+    /// Logs in at a server whose first two tokens are void. `reply` learns whether the token is valid.
+    async fn log_in_with_void_token(reply: fn(bool) -> Result<Vec<u8>, Status>) -> ApiClient {
+        let logins = Arc::new(AtomicU32::new(0));
+        let server = serve_with_trailers(move |path, token| {
+            if path.ends_with("/Authenticate") {
+                let token = logins.fetch_add(1, Ordering::Relaxed).to_string();
+                return Ok(AuthenticateResponse { header: None, token }.encode_to_vec());
+            }
+            if token.is_empty() { Err(status::refused(AccessError::UserEmpty)) } else { reply(token == "2") }
+        });
+        log_in(vec![server.await], &AuthenticateRequest::default()).await.expect("a login").0
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_that_is_refused_in_the_trailers_logs_in_again() {
+        let client = log_in_with_void_token(|is_valid| {
+            let chunk = SnapshotResponse { remaining_bytes: 7, ..SnapshotResponse::default() };
+            if is_valid { Ok(chunk.encode_to_vec()) } else { Err(status::refused(AccessError::LoginVoid)) }
+        })
+        .await;
+
+        let call = client.etcd_stream("/etcdserverpb.Maintenance/Snapshot", SnapshotRequest {});
+        let first = call.await.expect("the third token is valid").next().await;
+        let first: SnapshotResponse = first.expect("a message").expect("no refusal");
+        assert_eq!(first.remaining_bytes, 7);
+    }
+
+    #[tokio::test]
+    async fn a_watch_that_is_cancelled_for_its_token_logs_in_again() {
+        let client = log_in_with_void_token(|is_valid| {
+            let cancel_reason = if is_valid { String::new() } else { status::refused_watch(AccessError::LoginVoid) };
+            let response = WatchResponse { created: true, canceled: !is_valid, cancel_reason, ..Default::default() };
+            Ok(response.encode_to_vec())
+        })
+        .await;
+
+        let first = client.watch(stream::empty).await.expect("the third token is valid").next().await;
+        let first = first.expect("a message").expect("no refusal");
+        assert!(first.created && !first.canceled);
     }
 
     #[tokio::test]

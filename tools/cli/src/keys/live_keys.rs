@@ -6,14 +6,15 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use prost::Message;
 use rpc_wire::pb::etcdserverpb::watch_request::RequestUnion;
 use rpc_wire::pb::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
 use rpc_wire::pb::mvccpb::event::EventType;
 use rpc_wire::pb::mvccpb::{Event, KeyValue};
 use rpc_wire::status;
-use tonic::Streaming;
+use tonic::Status;
 use tools_history_client::ClientError;
 use tools_history_client::when::When;
 
@@ -70,11 +71,13 @@ async fn read_beside_watch(client: &mut Client, range: &WireRange) -> Result<Key
     let WireRange { key, end: range_end } = range.clone();
     let create =
         RequestUnion::CreateRequest(WatchCreateRequest { key, range_end, fragment: true, ..Default::default() });
-    let progress = stream::repeat(()).then(|()| async {
-        tokio::time::sleep(PROGRESS_INTERVAL).await;
-        RequestUnion::ProgressRequest(WatchProgressRequest {})
-    });
-    let requests = stream::iter([create]).chain(progress).map(|request| WatchRequest { request_union: Some(request) });
+    let requests = || {
+        let progress = stream::repeat(()).then(|()| async {
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
+            RequestUnion::ProgressRequest(WatchProgressRequest {})
+        });
+        stream::iter([create.clone()]).chain(progress).map(|request| WatchRequest { request_union: Some(request) })
+    };
     let mut watch = client::in_time(client.watch(requests)).await?;
     while !next_response(&mut watch).await?.created {}
 
@@ -111,8 +114,10 @@ async fn read_beside_watch(client: &mut Client, range: &WireRange) -> Result<Key
     Ok(KeysAt { keys: with_changes(keys, changes).map_err(CommandError::Spool)?, revision })
 }
 
-async fn next_response(watch: &mut Streaming<WatchResponse>) -> Result<WatchResponse, CommandError> {
-    let response = client::in_time(watch.message()).await?.ok_or_else(status::stopped)?;
+async fn next_response(
+    watch: &mut BoxStream<'static, Result<WatchResponse, Status>>,
+) -> Result<WatchResponse, CommandError> {
+    let response = client::in_time(watch.try_next()).await?.ok_or_else(status::stopped)?;
     if response.canceled {
         return Err(CommandError::WatchCanceled(objects::escaped_line(response.cancel_reason)));
     }

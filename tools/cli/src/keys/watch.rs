@@ -4,14 +4,13 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use clap::Args;
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use prost::Message;
 use rpc_wire::pb::etcdserverpb::watch_request::RequestUnion;
 use rpc_wire::pb::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
 use rpc_wire::pb::mvccpb::event::EventType;
 use rpc_wire::pb::mvccpb::{Event, KeyValue};
 use rpc_wire::status;
-use storage::access::AccessError;
 
 use super::json::KeyJson;
 use super::output::{self, KeyPrinter, Shown};
@@ -95,9 +94,9 @@ impl ResumingWatch {
     }
 
     async fn print_stream(&mut self, client: &mut Client) -> Result<Infallible, CommandError> {
-        let mut responses = client::in_time(client.watch(self.requests())).await?;
+        let mut responses = client::in_time(client.watch(|| self.requests())).await?;
         loop {
-            let response = responses.message().await?.ok_or_else(status::stopped)?;
+            let response = responses.try_next().await?.ok_or_else(status::stopped)?;
             if response.canceled {
                 return Err(self.cancellation(&response));
             }
@@ -151,12 +150,7 @@ impl ResumingWatch {
             return CommandError::WatchCompacted { needed: self.position.revision(), compacted };
         }
 
-        let reason = &response.cancel_reason;
-        let known = [AccessError::UserEmpty, AccessError::LoginVoid, AccessError::OldRevision, AccessError::Denied];
-        match known.into_iter().find(|error| status::refused_watch(*error) == *reason) {
-            Some(error) => status::refused(error).into(),
-            None => CommandError::WatchCanceled(objects::escaped_line(reason)),
-        }
+        CommandError::WatchCanceled(objects::escaped_line(&response.cancel_reason))
     }
 
     async fn handle_events(&mut self, response: WatchResponse, revision: i64) -> Result<(), CommandError> {

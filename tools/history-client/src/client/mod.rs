@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
-use futures_util::Stream;
 use futures_util::future::{self, TryFutureExt, try_join_all};
+use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use http::uri::PathAndQuery;
 use parking_lot::Mutex;
 use prost::Message;
@@ -20,6 +20,7 @@ use rpc_wire::pb::etcdserverpb::{
 };
 use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::{UNDO_HEADER, status};
+use storage::access::AccessError;
 use tonic::body::Body;
 use tonic::client::Grpc;
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
@@ -30,6 +31,9 @@ use tower::util::BoxCloneSyncService;
 use crate::pb;
 
 type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
+
+/// The messages of a stream that the server has accepted.
+type Replies<R> = BoxStream<'static, Result<R, Status>>;
 
 /// The logins that one call may cause. Each change of users or roles ends a signed token, also a new one.
 const LOGINS_MAX: usize = 3;
@@ -186,20 +190,42 @@ impl ApiClient {
     {
         let mut logins = 0;
         loop {
-            let mut request = Request::new(message.clone());
-            *request.metadata_mut() = headers.clone();
-            let renewed = self.renewed.lock().clone();
-            if let Some(token) = renewed.or_else(|| self.token.clone()) {
-                request.metadata_mut().insert("token", token);
-            }
-            let login = match (self.send(path, request).and_then(read).await, &self.login) {
-                (Err(refusal), Some(login)) if status::asks_for_login(&refusal) && logins < LOGINS_MAX => login,
-                (outcome, _) => return outcome,
+            let request = self.request(message.clone(), headers.clone());
+            let refusal = match self.send(path, request).and_then(read).await {
+                Err(refusal) => refusal,
+                outcome => return outcome,
             };
-            let token = self.authenticate(login).await?;
-            *self.renewed.lock() = token;
-            logins += 1;
+            self.log_in_again(refusal, &mut logins).await?;
         }
+    }
+
+    fn request<Q>(&self, message: Q, headers: MetadataMap) -> Request<Q> {
+        let mut request = Request::new(message);
+        *request.metadata_mut() = headers;
+        let renewed = self.renewed.lock().clone();
+        if let Some(token) = renewed.or_else(|| self.token.clone()) {
+            request.metadata_mut().insert("token", token);
+        }
+        request
+    }
+
+    /// Fails with the refusal, unless another login may help. `logins` counts those of one call.
+    async fn log_in_again(&self, refusal: Status, logins: &mut usize) -> Result<(), Status> {
+        let may_help = status::asks_for_login(&refusal) && *logins < LOGINS_MAX;
+        let Some(login) = self.login.as_ref().filter(|_| may_help) else { return Err(refusal) };
+        let token = self.authenticate(login).await?;
+        *self.renewed.lock() = token;
+        *logins += 1;
+        Ok(())
+    }
+
+    /// Like `stream`, for a call that etcd has too. It waits for the first message, or for a refusal in the trailers.
+    pub async fn etcd_stream<Q, R>(&self, path: &'static str, message: Q) -> Result<Replies<R>, Status>
+    where
+        Q: Message + Clone + 'static,
+        R: Message + Default + 'static,
+    {
+        self.send_as_user(path, message, MetadataMap::new(), accepted).await
     }
 
     pub async fn stream<Q, R>(&self, path: &'static str, message: Q) -> Result<Streaming<R>, Status>
@@ -218,22 +244,38 @@ impl ApiClient {
         self.send_as_user(path, message, MetadataMap::new(), only_reply).await
     }
 
-    /// Opens a watch stream, which a member ends when it loses its leader. A void token cancels the watch, not the call.
-    pub async fn watch(
+    /// Opens a watch stream, which a member ends when it loses its leader. `requests` must begin with a new watch.
+    pub async fn watch<S>(&self, requests: impl Fn() -> S) -> Result<Replies<WatchResponse>, Status>
+    where
+        S: Stream<Item = WatchRequest> + Send + 'static,
+    {
+        let mut logins = 0;
+        loop {
+            let refusal = match self.open_watch(requests()).await {
+                Err(refusal) => refusal,
+                outcome => return outcome,
+            };
+            self.log_in_again(refusal, &mut logins).await?;
+        }
+    }
+
+    async fn open_watch(
         &self,
         requests: impl Stream<Item = WatchRequest> + Send + 'static,
-    ) -> Result<Streaming<WatchResponse>, Status> {
-        let mut request = Request::new(requests);
+    ) -> Result<Replies<WatchResponse>, Status> {
+        let mut request = self.request(requests, MetadataMap::new());
         request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
-        let renewed = self.renewed.lock().clone();
-        if let Some(token) = renewed.or_else(|| self.token.clone()) {
-            request.metadata_mut().insert("token", token);
-        }
-
         let mut grpc = Grpc::new(self.transport.clone()).max_decoding_message_size(self.reply_bytes_max);
         grpc.ready().await?;
         let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
-        Ok(grpc.streaming(request, path, EtcdCodec::default()).await?.into_inner())
+        let mut responses = grpc.streaming(request, path, EtcdCodec::default()).await?.into_inner();
+
+        // A void token cancels the watch, not the call.
+        let first: WatchResponse = responses.message().await?.ok_or_else(status::stopped)?;
+        match watch_refusal(&first) {
+            Some(refusal) => Err(refusal),
+            None => Ok(stream::iter([Ok(first)]).chain(responses).boxed()),
+        }
     }
 
     /// A transaction that the server logs as part of an undo to this revision.
@@ -336,6 +378,16 @@ impl ApiClient {
         }
         Ok(all)
     }
+}
+
+async fn accepted<R: Send + 'static>(mut replies: Streaming<R>) -> Result<Replies<R>, Status> {
+    let first = replies.message().await?.ok_or_else(status::stopped)?;
+    Ok(stream::iter([Ok(first)]).chain(replies).boxed())
+}
+
+fn watch_refusal(response: &WatchResponse) -> Option<Status> {
+    let known = [AccessError::UserEmpty, AccessError::LoginVoid, AccessError::OldRevision, AccessError::Denied];
+    known.into_iter().find(|error| status::refused_watch(*error) == response.cancel_reason).map(status::refused)
 }
 
 /// On the wire a unary call is a stream of one message.
