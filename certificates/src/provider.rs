@@ -16,7 +16,7 @@ static SCHEMES: LazyLock<Vec<(SignatureScheme, &[Algorithm])>> = LazyLock::new(|
 
 /// AWS-LC, with the key exchanges and the kinds of keys that etcd has.
 pub fn tls_provider() -> CryptoProvider {
-    // Go's order. A server without the post-quantum groups then takes X25519, whose share the first hello has too.
+    // Go's order. The first hello has only the first share, so a server without it asks for a second hello.
     let kx_groups = vec![
         kx_group::X25519MLKEM768,
         kx_group::SECP256R1MLKEM768,

@@ -1,6 +1,7 @@
 //! Authentication: who is calling, and whether that caller may use the method.
 //!
-//! - `gate`: every call passes it before its service. It has one rule per method, and refuses a method without one.
+//! - `authenticator`: every call passes it before its service. It has one rule per method, and refuses a method without
+//!   one.
 //! - `tokens` and `jwt`: issue a token at a login, and find the caller of a token.
 //! - `passwords`: hashes and checks passwords with bcrypt. `login_queues` keeps one client's logins from delaying the
 //!   others.
@@ -12,14 +13,14 @@
 
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 
-mod gate;
+mod authenticator;
 mod jwt;
 mod login_queues;
 mod passwords;
 mod root_password;
 mod tokens;
 
-pub use gate::{Authenticator, Credentials, caller};
+pub use authenticator::{Authenticator, Credentials, caller};
 pub use jwt::JwtKeys;
 pub use passwords::Passwords;
 pub use root_password::RootPassword;

@@ -58,7 +58,7 @@ pub mod transport;
 
 pub use marker_file::MarkerFile;
 pub use protocol::{KeysHash, Login, MemberCondition};
-pub use running::gate::MemberAdmission;
+pub use running::admission::MemberAdmission;
 pub use running::growth::{Growth, Inheritance};
 pub use running::node::Node;
 pub use running::roll_call::{Attendee, Presence};

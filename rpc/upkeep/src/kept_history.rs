@@ -35,7 +35,7 @@ impl KeptHistoryNotice {
     /// Logs the line if it is due.
     pub(crate) fn log_if_due(&mut self, compacted: Revision, space: &SpaceUse, now: Instant) {
         if self.is_due(compacted, space, now) {
-            let [kept, used] = [space.history_bytes, space.used_bytes].map(|bytes| size::text(bytes));
+            let [kept, used] = [space.history_bytes, space.used_bytes].map(size::text);
             info!(
                 "kept history takes {kept} of the {used} in use, and no defragmentation frees it: it stays \
                  for --history-retention={}, unless puts need the space; `sternpost forget --prefix PREFIX` erases it now",

@@ -52,7 +52,7 @@ impl WiredNode {
         let view = wiring::subject(&node, settings, state, retained);
         let grpc = Grpc {
             routes: api.grpc,
-            gate: api.gate,
+            admission: api.admission,
             logins: api.logins,
             methods: api.methods,
             message_bytes_max: settings.limits.message_bytes_max,
@@ -215,7 +215,8 @@ impl ServingNode {
         signals.end_or(|| restart::replace_process(None))
     }
 
-    /// Tells clients and ends with 1. The keyspace is left as it is: nothing more must be written to a disk that failed.
+    /// Tells clients and ends with 1. The keyspace is left as it is: nothing more must be written to a disk that
+    /// failed.
     pub(crate) async fn end_after_failure(&mut self, error: &storage::Error) -> ExitCode {
         error!(%error, "the keyspace failed; the server ends");
         self.hang_up().await;

@@ -172,7 +172,7 @@ impl StartupHandler {
         let ban = Arc::clone(&self).http2_ban();
         let grpc = Grpc {
             routes: Router::new().fallback(move |request| Arc::clone(&handler).route(request)),
-            gate: self.clone(),
+            admission: self.clone(),
             logins: self.clone(),
             methods: METHODS,
             message_bytes_max: settings.limits.message_bytes_max,
@@ -190,7 +190,8 @@ impl StartupHandler {
 
     fn http2_ban(self: Arc<Self>) -> Http2Ban {
         let progress = self.progress.clone();
-        // A migration waits for an operator, so a client that tries one address after the other should not wait with it.
+        // A migration waits for an operator, so a client that tries one address after the other should not wait with
+        // it.
         let may_end_soon = move || !matches!(progress.report().stage, StartStage::AwaitingAdopters(_));
         Http2Ban::during(move || self.turns_clients_away()).holding_while(may_end_soon)
     }
@@ -228,7 +229,7 @@ impl StartupHandler {
 impl Admission for StartupHandler {
     fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         if let Some(services) = self.services_for(request.uri().path()) {
-            return services.gate.prepare(request);
+            return services.admission.prepare(request);
         }
         if self.progress.report().has_peers {
             return None;
@@ -240,7 +241,7 @@ impl Admission for StartupHandler {
 
     fn admit(&self, request: &mut Request<Body>) -> Result<(), Status> {
         if let Some(services) = self.services_for(request.uri().path()) {
-            return services.gate.admit(request);
+            return services.admission.admit(request);
         }
         Err(status::before_start(request, self.not_ready()))
     }

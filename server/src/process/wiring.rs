@@ -45,7 +45,7 @@ pub(crate) struct Api {
     /// Answers every call of a known method.
     pub(crate) grpc: Router,
     /// Admits calls.
-    pub(crate) gate: Arc<dyn Admission>,
+    pub(crate) admission: Arc<dyn Admission>,
     /// Knows which calls have a login.
     pub(crate) logins: Arc<dyn Logins>,
     /// Names the known methods.
@@ -77,7 +77,13 @@ pub(crate) fn api(node: &Node, settings: &Settings, state: &Arc<ServerState>, st
         shutdown: stop,
     };
     let (routes, health) = routes(keyspace.clone(), config);
-    Api { grpc: routes.prepare().into_axum_router(), gate: node.gate(state), logins, methods: METHODS, health }
+    Api {
+        grpc: routes.prepare().into_axum_router(),
+        admission: node.admission(state),
+        logins,
+        methods: METHODS,
+        health,
+    }
 }
 
 /// The settings of the compactor and the defragmenter.

@@ -70,7 +70,7 @@ impl Directory {
         path: &Path,
         entropy: &dyn Entropy,
     ) -> Result<Directory, Error> {
-        Ok(Directory::open_as(fs, path, entropy, FILLING)?)
+        Directory::open_as(fs, path, entropy, FILLING)
     }
 
     fn open_as(
@@ -469,7 +469,7 @@ fn check_state(path: &Path, known: Option<(Identity, u32)>, unfinished: u32) -> 
 pub(super) fn take_lock(fs: &dyn FileSystem, path: &Path, note: &str) -> Result<Box<dyn HeldLock>, Error> {
     fs.lock_unsigned(&Entry::Lock.path(path), note).map_err(|error| match error.kind() {
         ErrorKind::WouldBlock => locked(path, &error, error.to_string().trim()),
-        _ => Error::io(format!("lock {}", path.display()), &error).into(),
+        _ => Error::io(format!("lock {}", path.display()), &error),
     })
 }
 

@@ -271,7 +271,7 @@ pub(super) fn names(fs: &dyn FileSystem, path: &Path) -> Result<Vec<String>, Err
         Ok(None) => Ok(Vec::new()),
         Ok(Some(metadata)) if !metadata.is_dir => Err(Error::foreign_directory(path, "it is a file, not a directory")),
         Ok(Some(_)) => Ok(list_names(fs, path)?),
-        Err(error) => Err(Error::io(format!("look at {}", path.display()), &error).into()),
+        Err(error) => Err(Error::io(format!("look at {}", path.display()), &error)),
     }
 }
 

@@ -51,7 +51,7 @@ impl WalLocks {
             }
             *held = fs.lock_dir(&folder).map_err(|error| match error.kind() {
                 ErrorKind::WouldBlock => locked(dir, &error, &format!("{} is locked", folder.display())),
-                _ => Error::io(format!("lock {}", folder.display()), &error).into(),
+                _ => Error::io(format!("lock {}", folder.display()), &error),
             })?;
         }
         Ok(())

@@ -10,11 +10,11 @@
 //!   (`lease_grace.rs`). With `--enable-lease-checkpoint` there is no such period.
 
 mod absence_log;
+pub(super) mod admission;
 pub(super) mod backup_reports;
 pub(super) mod displacement;
 mod entry_changes;
 mod erasure;
-pub(super) mod gate;
 pub(super) mod growth;
 mod hash_comparison;
 mod health;

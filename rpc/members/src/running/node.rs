@@ -11,8 +11,8 @@ use storage::wal::Standing;
 use storage::{Error, Keyspace, LeaseId, MemberId, Pending, Position};
 use tonic::Status;
 
+use super::admission::MemberAdmission;
 use super::erasure::{erase_here, kept_folders};
-use super::gate::MemberAdmission;
 use super::growth::Growth;
 use super::health::{VOLUME_SHORT, disk_trouble};
 use super::membership::Membership;
@@ -26,7 +26,8 @@ use rpc_state::state::ServerState;
 
 /// An open server; clones share it.
 ///
-/// On the paths of common calls a member's futures are boxed, so that their timers do not enlarge those of a single node.
+/// On the paths of common calls a member's futures are boxed, so that their timers do not enlarge those of a single
+/// node.
 #[derive(Clone, Debug)]
 pub enum Node {
     /// It decides alone, on its own log.
@@ -50,12 +51,12 @@ impl Node {
         }
     }
 
-    /// The gate that every call passes.
-    pub fn gate(&self, state: &Arc<ServerState>) -> Arc<dyn Admission> {
-        let gate = Authenticator { keyspace: self.keyspace().clone(), tokens: Arc::clone(self.tokens()) };
+    /// The admission that every call passes.
+    pub fn admission(&self, state: &Arc<ServerState>) -> Arc<dyn Admission> {
+        let admission = Authenticator { keyspace: self.keyspace().clone(), tokens: Arc::clone(self.tokens()) };
         match self {
-            Node::Single(_) => Arc::new(gate),
-            Node::Member(member) => Arc::new(MemberAdmission(gate, Arc::clone(member), Arc::clone(state))),
+            Node::Single(_) => Arc::new(admission),
+            Node::Member(member) => Arc::new(MemberAdmission(admission, Arc::clone(member), Arc::clone(state))),
         }
     }
 

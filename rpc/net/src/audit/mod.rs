@@ -1,8 +1,8 @@
 //! The audit log, and the warnings about denied calls in the server's log.
 //!
 //! gRPC, the gateway and the web UI all reach the services through `Grpc::answer`, which follows each call to its end.
-//! So a call is recorded even if the gate refuses it or its client disconnects. The services only add details, such as
-//! keys and revisions (`facts.rs`).
+//! So a call is recorded even if the admission refuses it or its client disconnects. The services only add details,
+//! such as keys and revisions (`facts.rs`).
 //!
 //! `AuditLevel` decides which calls are logged. `line.rs` formats a call as one line of JSON, and `file.rs` appends it
 //! on a thread of its own. `denials.rs` counts denied calls and warns of them, also without an audit log.

@@ -7,7 +7,7 @@
 //! 2. `connection.rs` serves the connection with hyper. Before the library `h2` reads the input, `http2/` repairs an
 //!    invalid `:authority` and merges tiny frames. Its first page lists what it relies on.
 //! 3. `call_budget.rs` admits the call, and `handlers.rs` runs it within the connection's task.
-//! 4. `router.rs` refuses an unknown method, asks the gate (`Admission`), and passes the call to its service.
+//! 4. `router.rs` refuses an unknown method, asks the `Admission`, and passes the call to its service.
 //!    `message_size.rs` refuses a message that is too large before it is buffered.
 //! 5. `meter.rs` counts the reply, and reports its outcome to the audit. `reply_budget.rs` counts its memory until it
 //!    is sent, and `write_buffer.rs` sends all ready replies in one write.

@@ -1,7 +1,7 @@
 //! Routes a request to a gRPC service, the JSON gateway or a plain HTTP route, or refuses it.
 //!
-//! `Grpc::answer` is the one way into the services. It checks the method and the headers, asks the gate, starts the
-//! call's metrics and audit record, and limits the size of its messages.
+//! `Grpc::answer` is the one way into the services. It checks the method and the headers, asks the admission, starts
+//! the call's metrics and audit record, and limits the size of its messages.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -104,8 +104,8 @@ pub trait Admission: std::fmt::Debug + Send + Sync {
 pub struct Grpc {
     /// The routes of the services.
     pub routes: Router,
-    /// The gate, which admits or refuses each call before it is routed.
-    pub gate: Arc<dyn Admission>,
+    /// Admits or refuses each call before it is routed.
+    pub admission: Arc<dyn Admission>,
     /// Verifies logins. A connection with a valid login is not evicted while it has open calls.
     pub logins: Arc<dyn Logins>,
     /// The known services and methods.
@@ -212,13 +212,13 @@ impl Grpc {
         if let Err(status) = refused {
             return grpc_message::refusal(status);
         }
-        if let Some(preparation) = self.gate.prepare(&mut request) {
+        if let Some(preparation) = self.admission.prepare(&mut request) {
             preparation.await;
         }
         if let Some(client) = client {
             request.extensions_mut().insert(ClientAddress(client));
         }
-        let admitted = self.gate.admit(&mut request);
+        let admitted = self.admission.admit(&mut request);
         let version = request.headers().get("client-api-version").and_then(|version| version.to_str().ok());
         let Some(call) = self.calls.begin(request.uri().path(), version) else {
             return self.route(admitted, request).await;

@@ -26,7 +26,7 @@ pub struct ReachedAddress {
 #[derive(Clone, Debug)]
 pub(super) struct PresentedName(pub(super) ClientName);
 
-/// The sender of a request. Its user is known once the gate has seen it.
+/// The sender of a request. Its user is known once the admission has seen it.
 pub fn origin_of(path: &'static str, extensions: &Extensions) -> CallOrigin {
     let user = match extensions.get() {
         Some(Caller::Named(name) | Caller::LoggedIn(name, _) | Caller::Signed(name, _)) => Some(Arc::clone(name)),

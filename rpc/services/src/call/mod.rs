@@ -20,7 +20,8 @@
 //! - `begin` does not compile for a message without an [`ApiRequest`]. The folder `requests/` has one for each message.
 //! - `.ci/check borders` refuses a handler that does not call `begin`. It also lists the files that may read keys
 //!   from the keyspace directly, so a new handler must use `Call`.
-//! - The gate in `rpc/auth` refuses a method for which it has no rule. It runs before `begin`, and finds the caller.
+//! - The authenticator in `rpc/auth` refuses a method for which it has no rule. It runs before `begin`, and finds the
+//!   caller.
 //!
 //! `Watch` and `LeaseKeepAlive` are streams of requests. They outlive a login, so they check each message with the
 //! stream's credentials instead.

@@ -153,7 +153,7 @@ pub fn denial_in(status: &Status) -> Option<Denial> {
     denials.into_iter().find(|(known, _)| known.message() == status.message()).map(|(_, denial)| denial)
 }
 
-/// The same for a refusal by the gate. There, the user who is not found is the caller.
+/// The same for a refusal by the admission. There, the user who is not found is the caller.
 pub fn denial_before_call(status: &Status) -> Option<Denial> {
     let is_no_user = status.message() == refused(AccessError::UserNotFound).message();
     denial_in(status).or(is_no_user.then_some(Denial::Permission))

@@ -16,7 +16,7 @@ use crate::locks::lock;
 const STEP_BYTES_MAX: u64 = 4 << 20;
 /// In a small file a step is 1/16 of the written size, but at least this.
 const STEP_BYTES_MIN: u64 = 64 << 10;
-/// A write more than this many steps past the allocated part is a stray write and leaves the gap unallocated. redb
+/// A write more than this many steps past the allocated part is a stray write and leaves the hole unallocated. redb
 /// places a few pages at the end of a large region without using the pages before them.
 const GAP_STEPS_MAX: u64 = 4;
 /// A commit allocates at most this share of the spare space ahead.
@@ -129,7 +129,7 @@ impl Backend {
     }
 
     /// Limits the allocations ahead to a share of the free `bytes` that the next commit does not need. A step and the
-    /// gap before it may be several times as large as the commit, and their blocks never count as free again.
+    /// hole before it may be several times as large as the commit, and their blocks never count as free again.
     pub(crate) fn allow_ahead(&self, bytes: u64) {
         self.space().ahead_max = bytes / AHEAD_SHARE;
     }
@@ -254,7 +254,7 @@ impl WriteBack {
     }
 }
 
-/// The byte range of the next step. The gaps between its stretches contain no dirty pages.
+/// The byte range of the next step. The holes between its stretches contain no dirty pages.
 fn next(written: &mut Peekable<impl Iterator<Item = (u64, u64)>>, most: WriteBackStep) -> Option<(u64, u64)> {
     let (begin, mut end) = written.next()?;
     let mut stretches = 1;

@@ -158,11 +158,11 @@ impl DbReader {
     ) -> Result<CountedStretch, Error> {
         assert!((Revision::FIRST..upto).contains(&behind), "a stretch from {behind} to {upto}");
         let first = RevisionPair { main: behind, sub: 0 };
-        let window = (Bound::Included(first), Bound::Included(RevisionPair::last_of(upto)));
+        let revision_range = (Bound::Included(first), Bound::Included(RevisionPair::last_of(upto)));
         let mut counter = KeptHistoryCounter::new(behind);
         let mut failure = None;
 
-        let walked = self.each_in_order(window, false, &mut |at, key| {
+        let walked = self.each_in_order(revision_range, false, &mut |at, key| {
             if counter.is_full_before(at) {
                 return false;
             }

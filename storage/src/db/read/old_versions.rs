@@ -69,15 +69,15 @@ impl DbReader {
         Ok(())
     }
 
-    /// Visits the revision pairs and keys within `window` in the order of revisions, until `visit` returns false.
+    /// Visits the revision pairs and keys within `revision_range` in the order of revisions, until `visit` returns false.
     /// Returns false in that case. Errors: `Io`, `Corrupt`.
     pub(crate) fn each_in_order(
         &self,
-        window: (Bound<RevisionPair>, Bound<RevisionPair>),
+        revision_range: (Bound<RevisionPair>, Bound<RevisionPair>),
         newest_first: bool,
         visit: &mut dyn FnMut(RevisionPair, &[u8]) -> bool,
     ) -> Result<bool, Error> {
-        let bounds = [window.0, window.1].map(|bound| bound.map(layout::change_key));
+        let bounds = [revision_range.0, revision_range.1].map(|bound| bound.map(layout::change_key));
         let [low, high] = bounds.each_ref().map(|bound| bound.as_ref().map(|key| key.as_slice()));
         let mut rows = self.changes.range::<&[u8]>((low, high)).in_table("history")?;
         while let Some(row) = if newest_first { rows.next_back() } else { rows.next() } {

@@ -44,11 +44,11 @@ impl DbReader {
         compacted: Revision,
     ) -> Result<(Revision, u64), Error> {
         let start = RevisionPair { main: oldest_retained.max(Revision::FIRST), sub: 0 };
-        let window = (Bound::Included(start), Bound::Included(RevisionPair::last_of(compacted)));
+        let revision_range = (Bound::Included(start), Bound::Included(RevisionPair::last_of(compacted)));
         let mut walk =
             TargetWalk { versions, oldest_retained, revision: oldest_retained, changes: 0, freed: 0, freed_above: 0 };
         let mut failure = None;
-        self.each_in_order(window, false, &mut |at, key| {
+        self.each_in_order(revision_range, false, &mut |at, key| {
             if at.main > walk.revision && walk.choice(wanted).is_some() {
                 return false;
             }

@@ -52,12 +52,12 @@ pub(super) fn insert_adjacent(
     behind: Bound<&[u8]>,
     rows: &[Row],
 ) -> Result<(), Error> {
-    let mut gap = table.upper_bound_mut(behind).in_table(name)?;
+    let mut cursor = table.upper_bound_mut(behind).in_table(name)?;
     for (key, row) in rows {
-        gap.insert_before(key.as_slice(), row.as_slice()).map_err(|error| match error {
+        cursor.insert_before(key.as_slice(), row.as_slice()).map_err(|error| match error {
             CursorError::UnorderedKey => layout::out_of_order(name, key),
             other => fault(name, other.into()),
         })?;
     }
-    gap.close().in_table(name)
+    cursor.close().in_table(name)
 }

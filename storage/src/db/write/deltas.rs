@@ -133,12 +133,12 @@ impl Deltas {
     ) -> Result<(), Error> {
         let behind = self.reached;
         let first = RevisionPair { main: behind, sub: 0 };
-        let window = (Bound::Included(first), Bound::Included(RevisionPair::last_of(upto)));
+        let revision_range = (Bound::Included(first), Bound::Included(RevisionPair::last_of(upto)));
         let mut counter = KeptHistoryCounter::new(behind);
         let mut changes = 0;
         let mut failure = None;
 
-        let is_done = db.each_in_order(window, false, &mut |at, key| {
+        let is_done = db.each_in_order(revision_range, false, &mut |at, key| {
             if at.main > self.reached && (changes >= changes_max || self.read_bytes >= STEP_BYTES) {
                 return false;
             }

@@ -7,7 +7,7 @@ use crate::dir::{Directory, Layout, Replacement, inspect_for, locate};
 const LAYOUTS: [Layout; 2] = [Layout::Flat, Layout::Nested];
 
 fn open(disk: &SimFs, layout: Layout) -> Result<Directory, crate::Error> {
-    Ok(Directory::open_any(&shared(disk), &layout.place(disk, dir()), &SystemEntropy)?)
+    Directory::open_any(&shared(disk), &layout.place(disk, dir()), &SystemEntropy)
 }
 
 fn ours() -> Files {
@@ -16,7 +16,7 @@ fn ours() -> Files {
 
 /// Opens the directory as a single node does.
 fn open_alone(disk: &SimFs, layout: Layout) -> Result<Directory, crate::Error> {
-    Ok(Directory::open(&shared(disk), &layout.place(disk, dir()), &SystemEntropy)?)
+    Directory::open(&shared(disk), &layout.place(disk, dir()), &SystemEntropy)
 }
 
 /// A disk with these entries of a directory that has served. A path that ends with a slash is an empty folder.

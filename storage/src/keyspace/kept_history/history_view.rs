@@ -248,14 +248,14 @@ impl HistoryView {
         self.keyspace.while_open(|| self.sources.key_value(&version.0))
     }
 
-    /// The first `limit` revision pairs within `window` at which `wanted` keys of a range changed, with those keys.
+    /// The first `limit` revision pairs within `revision_range` at which `wanted` keys of a range changed, with those keys.
     /// `get` tells whether a version is still readable. Walks all versions of the range, but no value. Errors: those of
     /// `permit`.
     pub fn places(
         &self,
         range: &KeyRange,
         wanted: &dyn Fn(&[u8]) -> bool,
-        window: (Bound<RevisionPair>, Bound<RevisionPair>),
+        revision_range: (Bound<RevisionPair>, Bound<RevisionPair>),
         newest_first: bool,
         limit: usize,
         permit: &dyn ReadPermit,
@@ -267,7 +267,7 @@ impl HistoryView {
             let mut first = BinaryHeap::new();
             let mut meet = |key: &Bytes, at: RevisionPair| {
                 let is_new = first.len() < limit;
-                let counts = window.contains(&at) && at.main <= self.current && wanted(key);
+                let counts = revision_range.contains(&at) && at.main <= self.current && wanted(key);
                 if counts {
                     first.push((rank(at), key.clone()));
                 }
@@ -293,11 +293,11 @@ impl HistoryView {
         })
     }
 
-    /// Visits the first `limit` changes of all keys within `window`, in the order of revisions. `get` tells whether a
+    /// Visits the first `limit` changes of all keys within `revision_range`, in the order of revisions. `get` tells whether a
     /// version is still readable. Returns the revision pair of the last change, unless there were fewer.
     pub fn changes_in_order(
         &self,
-        window: (Bound<RevisionPair>, Bound<RevisionPair>),
+        revision_range: (Bound<RevisionPair>, Bound<RevisionPair>),
         newest_first: bool,
         limit: usize,
         visit: &mut dyn FnMut(RevisionPair, &[u8]),
@@ -320,12 +320,13 @@ impl HistoryView {
             }
             for source in sources {
                 let goes_on = match source {
-                    None => self.sources.db.each_in_order(window, newest_first, &mut meet)?,
+                    None => self.sources.db.each_in_order(revision_range, newest_first, &mut meet)?,
                     Some(part) => {
                         let changes = &part.read().changes;
-                        let begin =
-                            changes.partition_point(|change| !(window.0, Bound::Unbounded).contains(&change.at));
-                        let end = changes.partition_point(|change| (Bound::Unbounded, window.1).contains(&change.at));
+                        let begin = changes
+                            .partition_point(|change| !(revision_range.0, Bound::Unbounded).contains(&change.at));
+                        let end =
+                            changes.partition_point(|change| (Bound::Unbounded, revision_range.1).contains(&change.at));
                         let mut within =
                             changes.get(begin..end).unwrap_or_default().iter().map(|change| (change.at, &change.key));
                         let meet = |(at, key): (RevisionPair, &Bytes)| meet(at, key);
@@ -343,8 +344,8 @@ impl HistoryView {
     /// The key that changed at a revision pair, if that version is still stored.
     pub fn key_at(&self, at: RevisionPair) -> Result<Option<Bytes>, Error> {
         let mut found = None;
-        let window = (Bound::Included(at), Bound::Included(at));
-        self.changes_in_order(window, true, 1, &mut |_, key| found = Some(Bytes::copy_from_slice(key)))?;
+        let revision_range = (Bound::Included(at), Bound::Included(at));
+        self.changes_in_order(revision_range, true, 1, &mut |_, key| found = Some(Bytes::copy_from_slice(key)))?;
         Ok(found)
     }
 

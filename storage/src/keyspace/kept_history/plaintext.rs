@@ -70,8 +70,8 @@ impl PlaintextSearch {
         }
 
         let mut changes = Vec::new();
-        let window = (Excluded(behind), Included(end));
-        let last = view.changes_in_order(window, false, small!(STEP_CHANGES, 3), &mut |at, key| {
+        let revision_range = (Excluded(behind), Included(end));
+        let last = view.changes_in_order(revision_range, false, small!(STEP_CHANGES, 3), &mut |at, key| {
             let is_skipped = skipped.iter().any(|prefix| key.starts_with(prefix.bytes()));
             if type_folder(key).is_some() && !is_skipped && view.cluster_gap(key).is_none() {
                 changes.push((at, Bytes::copy_from_slice(key)));

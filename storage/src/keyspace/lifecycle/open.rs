@@ -109,7 +109,7 @@ fn open_locked(
     let (wal, db) = if created {
         let wal = LocalWal::create(fs.clone(), &directory.wal(), id, options.segment_bytes)?;
         let db = Db::create(fs, &directory.db(), options.cache_bytes)?;
-        failpoint!(Creating, |error| Err(error));
+        failpoint!(Creating, Err);
         directory.complete()?;
         (wal, db)
     } else {
@@ -132,12 +132,12 @@ fn open_locked(
 
 /// Opens the WAL and the database file of a complete directory. Their repairs wait in `directory`.
 fn open_existing(directory: &Directory, fs: &Arc<dyn FileSystem>, options: &Options) -> Result<(LocalWal, Db), Error> {
-    failpoint!(OpenWal, |error| Err(error));
+    failpoint!(OpenWal, Err);
     let mut wal =
         open_wal(directory, fs, options.segment_bytes).map_err(|error| wal_end::explain(fs, directory, error))?;
     wal_end::check(fs, directory, &mut wal)?;
 
-    failpoint!(OpenDb, |error| Err(error));
+    failpoint!(OpenDb, Err);
     let db = open_db(directory, fs, options)?;
     if !wal.recovery().damage.is_empty() {
         let reach = db.reader().and_then(|snapshot| wal.check_reach(|segment| snapshot.last_value_in(segment)));

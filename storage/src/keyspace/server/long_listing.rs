@@ -1,8 +1,8 @@
 //! Reads a list of any length in bounded memory.
 //!
 //! A gRPC message begins with its length, so the server must see all keys before it sends the first. A list without a
-//! limit therefore keeps only a window of its first keys, and scans the others twice: once for the length of the reply,
-//! and again, window by window, while the reply is sent. Both scans read at the same revision.
+//! limit therefore keeps only a portion of its first keys, and scans the others twice: once for the length of the reply,
+//! and again, portion by portion, while the reply is sent. Both scans read at the same revision.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ use crate::model::types::{Revision, RevisionPair};
 use crate::mvcc::read::range::{RangeReader, Selected, lists_whole_range};
 use crate::mvcc::read::{FoundVersion, Sources};
 
-/// The most memory for the keys of each window after the first, in bytes. Only a larger first window saves work.
+/// The most memory for the keys of each portion after the first, in bytes. Only a larger first portion saves work.
 const LATER_BYTES_MAX: usize = 4 << 20;
 
 /// The keys of a range that follow its first [`Listing`]. They are not in memory: `next` reads a few MiB of them at a
@@ -29,7 +29,7 @@ pub struct ListingRest {
     range: Option<KeyRange>,
     /// The data as the first listing saw it, until `release`.
     sources: Option<Sources>,
-    window_bytes: usize,
+    portion_bytes: usize,
     whole: WholeList,
 }
 
@@ -44,7 +44,7 @@ struct WholeList {
 }
 
 impl ServerHandle<'_> {
-    /// Reads a range like `list_with`, with about `window_bytes` of memory for its keys. The returned listing has the
+    /// Reads a range like `list_with`, with about `portion_bytes` of memory for its keys. The returned listing has the
     /// first keys. If more follow, `announce` is called with each of them in order, and the [`ListingRest`] reads them
     /// again.
     ///
@@ -53,7 +53,7 @@ impl ServerHandle<'_> {
     pub fn list_long(
         self,
         request: &RangeRequest,
-        window_bytes: usize,
+        portion_bytes: usize,
         permit: &dyn ReadPermit,
         announce: &mut dyn FnMut(Entry<'_>),
     ) -> Result<(Listing, Option<ListingRest>), Error> {
@@ -67,7 +67,7 @@ impl ServerHandle<'_> {
 
         let view = self.0.inner.shared.view_at(request.at)?;
         let reader = self.0.reader(&view, request.at, permit);
-        let (first, rest) = reader.window(&request.range, window_bytes)?;
+        let (first, rest) = reader.portion(&request.range, portion_bytes)?;
         let mut whole = WholeList {
             revision: view.current,
             at: reader.at,
@@ -84,9 +84,9 @@ impl ServerHandle<'_> {
         }
 
         let listing = whole.listing(first, Some(&view.sources));
-        let window_bytes = window_bytes.min(LATER_BYTES_MAX);
+        let portion_bytes = portion_bytes.min(LATER_BYTES_MAX);
         let rest =
-            rest.map(|range| ListingRest { range: Some(range), sources: Some(view.sources), window_bytes, whole });
+            rest.map(|range| ListingRest { range: Some(range), sources: Some(view.sources), portion_bytes, whole });
         Ok((listing, rest))
     }
 }
@@ -101,10 +101,10 @@ impl ListingRest {
         };
 
         let WholeList { at, revision, .. } = self.whole;
-        // No permit is needed: the first listing has already reserved the memory of one window.
+        // No permit is needed: the first listing has already reserved the memory of one portion.
         let reader =
             RangeReader { sources: &sources, at, current: revision, counts: None, known: None, permit: &ToTheEnd };
-        let (found, rest) = reader.window(range, self.window_bytes)?;
+        let (found, rest) = reader.portion(range, self.portion_bytes)?;
         self.range = rest;
         Ok(Some(self.whole.listing(found, self.sources.as_ref())))
     }
@@ -116,7 +116,7 @@ impl ListingRest {
 }
 
 impl WholeList {
-    /// One window of the list. Without `pinned`, its values are read from the current database file.
+    /// One portion of the list. Without `pinned`, its values are read from the current database file.
     fn listing(self, found: Vec<FoundVersion>, pinned: Option<&Sources>) -> Listing {
         Listing::new(Selected {
             revision: self.revision,

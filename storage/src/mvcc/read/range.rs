@@ -156,7 +156,7 @@ impl RangeReader<'_> {
 
     /// The first keys of a range that fit in about `max_bytes` of memory, and at least one. If more keys follow, also
     /// returns their range.
-    pub(crate) fn window(
+    pub(crate) fn portion(
         &self,
         range: &KeyRange,
         max_bytes: usize,

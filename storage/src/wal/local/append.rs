@@ -100,9 +100,7 @@ impl LocalWal {
     /// The location of the frame at `offset`, if this WAL keeps value files.
     fn location_for_values(&self, offset: u64, frame_len: usize) -> Option<FramePlace> {
         let header = &self.segments.last().expect("a log has one segment at least").header;
-        if self.values.is_none() {
-            return None;
-        }
+        self.values.as_ref()?;
 
         let start = ValueLocation { segment: header.first, offset: data_offset(offset) };
         Some(FramePlace { start, segment_len: header.len, write_len: frame_len })

@@ -143,8 +143,8 @@ impl WalWalk {
     pub(super) fn segment(&mut self, segment: &Segment, next: Option<&Segment>) -> Result<Tail, Error> {
         self.offset = FRAMES_AT;
         let mut buffer = WalWalk::whole(segment)?;
-        let gap = buffer.get(0, usize::try_from(FRAMES_AT).unwrap_or(0))?.and_then(|space| space.get(512..));
-        if gap.is_some_and(|gap| !is_zero(gap)) {
+        let padding = buffer.get(0, usize::try_from(FRAMES_AT).unwrap_or(0))?.and_then(|space| space.get(512..));
+        if padding.is_some_and(|padding| !is_zero(padding)) {
             return Err(Error::corrupt(file_location(&segment.path, 0), "what follows the header is not zero"));
         }
         self.rest(segment, next, buffer)

@@ -1,4 +1,4 @@
-//! The JSON gateway: turns an HTTP request into a gRPC call, which passes the same limits and gate as any other.
+//! The JSON gateway: turns an HTTP request into a gRPC call, which passes the same limits and admission as any other.
 
 mod charged;
 mod conversation;

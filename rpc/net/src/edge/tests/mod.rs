@@ -90,7 +90,7 @@ async fn start_routes(
 fn server_routes(routes: Router, limits: &Limits) -> ServerRoutes {
     let grpc = Grpc {
         routes,
-        gate: Arc::new(OpenGate),
+        admission: Arc::new(OpenGate),
         logins: Arc::new(OpenGate),
         methods: METHODS,
         message_bytes_max: limits.message_bytes_max,

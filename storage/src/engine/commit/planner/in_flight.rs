@@ -144,7 +144,7 @@ impl InFlight {
 
     /// Adds a member's frame, which has the `next_header`.
     pub(crate) fn add_proposal(&mut self, frame: OwnFrame, buffer: FrameBuffer) {
-        assert!(self.fence.is_none() && self.slots.len() < FRAMES_MAX, "a frame needs a slot in the window");
+        assert!(self.fence.is_none() && self.slots.len() < FRAMES_MAX, "a frame needs a slot in flight");
         let bytes = self.stamp(buffer);
         self.slots.push_back(Slot { frame, bytes, sent: None });
     }

@@ -59,7 +59,7 @@ impl Planner {
         assert!(state.peers.is_some(), "only the frames of a member overlap");
         assert!(self.in_flight.is_all_proposed(), "a frame is proposed before the next is planned");
         assert!(frame.expiries.is_empty(), "expiries are planned on the effects of all earlier frames");
-        assert!(self.in_flight.frames().count() < FRAMES_MAX, "the window has a slot for the frame");
+        assert!(self.in_flight.frames().count() < FRAMES_MAX, "the frame has a slot in flight");
         assert!(self.in_flight.commands().count() + frame.commands.len() <= COMMANDS_MAX, "only small frames overlap");
     }
 

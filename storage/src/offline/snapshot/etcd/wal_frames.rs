@@ -16,7 +16,7 @@ const HEAD_BYTES: usize = 8;
 /// A write that a crash has torn leaves whole sectors of zeros.
 const SECTOR_BYTES: u64 = 512;
 /// The least that is read at once.
-const WINDOW_BYTES: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 const RECORD_BYTES_MAX: usize = 256 << 20;
 
 /// Why a reader does not take a record.
@@ -78,8 +78,8 @@ struct WalFile<'a> {
     file: Arc<dyn File>,
     path: &'a Path,
     len: u64,
-    window: Vec<u8>,
-    window_at: u64,
+    buffer: Vec<u8>,
+    buffer_at: u64,
     /// The offset of the frame that is being read.
     at: u64,
 }
@@ -88,7 +88,7 @@ impl<'a> WalFile<'a> {
     fn open(fs: &dyn FileSystem, path: &'a Path) -> Result<WalFile<'a>, Error> {
         let file = fs.open(path, OpenMode::Read).map_err(|error| failure(path, &error))?;
         let len = file.len().map_err(|error| failure(path, &error))?;
-        Ok(WalFile { file, path, len, window: Vec::new(), window_at: 0, at: 0 })
+        Ok(WalFile { file, path, len, buffer: Vec::new(), buffer_at: 0, at: 0 })
     }
 
     fn visit(&mut self, visit: &mut impl FnMut(&[u8]) -> Result<(), RecordFault>) -> Result<FileEnd, Error> {
@@ -117,19 +117,19 @@ impl<'a> WalFile<'a> {
 
     /// `None` if the file ends before these bytes do.
     fn read(&mut self, at: u64, len: usize) -> Result<Option<&[u8]>, Error> {
-        assert!((self.window_at..=self.len).contains(&at), "a file is read from front to back");
+        assert!((self.buffer_at..=self.len).contains(&at), "a file is read from front to back");
         let left = narrow(self.len - at);
         if len > left {
             return Ok(None);
         }
 
-        if narrow(at - self.window_at) + len > self.window.len() {
-            self.window.resize(len.max(WINDOW_BYTES).min(left), 0);
-            self.window_at = at;
-            self.file.read_at(at, &mut self.window).map_err(|error| failure(self.path, &error))?;
+        if narrow(at - self.buffer_at) + len > self.buffer.len() {
+            self.buffer.resize(len.max(BUFFER_BYTES).min(left), 0);
+            self.buffer_at = at;
+            self.file.read_at(at, &mut self.buffer).map_err(|error| failure(self.path, &error))?;
         }
-        let within = narrow(at - self.window_at);
-        Ok(self.window.get(within..within + len))
+        let within = narrow(at - self.buffer_at);
+        Ok(self.buffer.get(within..within + len))
     }
 
     fn damage(&self, reason: &str) -> Error {

@@ -1,4 +1,4 @@
-//! The gate of a member: it knows the logins, grants and revocations of other members, and refuses calls
+//! The admission of a member: it knows the logins, grants and revocations of other members, and refuses calls
 //! that would wait for a leader or a stalled log in vain.
 
 use std::sync::{Arc, OnceLock};
@@ -20,7 +20,7 @@ use rpc_auth::{Authenticator, Credentials};
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
-/// The gate of a member, around that of a single node.
+/// The admission of a member, around that of a single node.
 #[derive(Debug)]
 pub struct MemberAdmission(pub Authenticator, pub Arc<Membership>, pub Arc<ServerState>);
 

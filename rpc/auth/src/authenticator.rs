@@ -1,8 +1,8 @@
-//! The gate: identifies the caller of each call, and checks the method's rule.
+//! The authenticator: identifies the caller of each call, and checks the method's rule.
 //!
 //! A method without a rule is always refused, so a new call must be added to `rule`. The other checks apply only while
-//! authentication is on. The gate sees only the method and the headers: permissions for keys are checked later, with
-//! the decoded request.
+//! authentication is on. The authenticator sees only the method and the headers: permissions for keys are checked
+//! later, with the decoded request.
 
 use std::sync::Arc;
 
@@ -65,7 +65,7 @@ fn rule(path: &str) -> Option<CallerRule> {
     })
 }
 
-/// The gate of a server.
+/// The authenticator of a server.
 #[derive(Debug)]
 pub struct Authenticator {
     pub keyspace: Keyspace,
@@ -79,7 +79,8 @@ pub struct Credentials {
     certificate: Option<Arc<str>>,
 }
 
-/// The caller that the gate identified. It is `Nobody` if authentication is off, or the method is open to everybody.
+/// The caller that the authenticator identified. It is `Nobody` if authentication is off, or the method is open to
+/// everybody.
 pub fn caller<T>(request: &tonic::Request<T>) -> Caller {
     request.extensions().get().cloned().unwrap_or_default()
 }
@@ -128,7 +129,7 @@ impl Credentials {
         }
     }
 
-    /// The credentials that the gate stored for a stream whose messages are authorized one by one.
+    /// The credentials that the authenticator stored for a stream whose messages are authorized one by one.
     pub fn of<T>(request: &tonic::Request<T>) -> Credentials {
         request.extensions().get().cloned().unwrap_or_default()
     }
