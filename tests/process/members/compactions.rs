@@ -84,6 +84,21 @@ async fn a_compaction_that_no_apiserver_announced_leaves_nothing_below_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_compaction_is_refused_as_by_etcd_and_leaves_nothing_below_it() {
+    let mut server = Server::start(&["--history-retention=24h"]).await;
+    let mut client = connect(&server).await;
+    let old = replace(&mut client, CONFIG, PASSWORD, "new").await;
+    client.compact(old + 1, None).await.unwrap();
+    server.kill();
+    server.take_back("--history-retention=24h");
+    server.start_again().await;
+    assert_eq!(value_at(&server, CONFIG, old).unwrap(), PASSWORD);
+
+    check_refusal(connect(&server).await.compact(old + 1, None).await, "has been compacted");
+    assert_eq!(value_at(&server, CONFIG, old), None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_automatic_compaction_keeps_history_only_in_a_store_of_kubernetes() {
     for (last_key, is_kept) in [("/tenant/namespaces/kube-system", true), ("compact_rev_key", true), ("/b/c", false)] {
         let server = Server::start(&["--auto-compaction-retention=1s"]).await;

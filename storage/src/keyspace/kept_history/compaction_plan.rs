@@ -66,7 +66,7 @@ enum LastStep {
     Compact,
     /// Compacts, and drops all kept history.
     Erase,
-    /// Drops the history that an earlier compaction at this very revision has kept.
+    /// Drops the history that an earlier compaction at this very revision has kept. The reply is `Compacted`, as etcd's.
     EraseAgain,
     Forget(KeyRange),
 }
@@ -166,6 +166,7 @@ impl CompactionPlan {
             }
         }
 
+        let is_repeated = matches!(last_step, LastStep::EraseAgain);
         let reply = match last_step {
             LastStep::Compact if is_compacted => Ok(keyspace.revision()),
             LastStep::Compact => send(Command::Compact(revision.0)).await?.map(|(current, _)| current),
@@ -182,6 +183,9 @@ impl CompactionPlan {
         if reply.is_ok() {
             let mut head = keyspace.inner.shared.published();
             losses.into_iter().for_each(|loss| head.retention.losses.add(loss));
+            if is_repeated {
+                return Err(Error::Compacted { asked: revision.0, compacted: revision.0 });
+            }
         }
         Ok(reply)
     }
