@@ -211,8 +211,11 @@ impl ApiClient {
 
     /// Fails with the refusal, unless another login may help. `logins` counts those of one call.
     async fn log_in_again(&self, refusal: Status, logins: &mut usize) -> Result<(), Status> {
-        let may_help = status::asks_for_login(&refusal) && *logins < LOGINS_MAX;
-        let Some(login) = self.login.as_ref().filter(|_| may_help) else { return Err(refusal) };
+        if !status::asks_for_login(&refusal) || *logins >= LOGINS_MAX {
+            return Err(refusal);
+        }
+        let Some(login) = self.login.as_ref() else { return Err(refusal) };
+
         let token = self.authenticate(login).await?;
         *self.renewed.lock() = token;
         *logins += 1;
