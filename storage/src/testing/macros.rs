@@ -48,3 +48,12 @@ macro_rules! inherit {
         $work
     };
 }
+
+/// `visited!(1)`: this thread has read so many rows of the database file, or entries of a memtable. Only the crate's
+/// own tests count them.
+macro_rules! visited {
+    ($rows:expr) => {
+        #[cfg(test)]
+        $crate::testing::visits::add($rows);
+    };
+}

@@ -4,3 +4,5 @@
 pub mod failpoints;
 #[macro_use]
 mod macros;
+#[cfg(test)]
+pub(crate) mod visits;

@@ -34,6 +34,7 @@ impl<'a> MergedRows<'a> {
 
     /// The next row in key order.
     pub(crate) fn next(&mut self) -> Result<Option<PinnedRow<'a>>, StorageError> {
+        visited!(1);
         let Some(second) = &mut self.second else { return self.first.cursor.next() };
         let second_is_lower = match (self.first.next_key()?, second.next_key()?) {
             (Some(first), Some(second)) => second < first,
