@@ -23,6 +23,7 @@ struct BatchListing<'a> {
     day: &'a mut Option<String>,
     hidden: u64,
     leased: u64,
+    leased_deletions: u64,
 }
 
 impl HistoryRun<'_> {
@@ -34,7 +35,7 @@ impl HistoryRun<'_> {
         limit: Option<u32>,
         day: &mut Option<String>,
     ) -> Result<(), CommandError> {
-        let mut listing = BatchListing { since, day, hidden: 0, leased: 0 };
+        let mut listing = BatchListing { since, day, hidden: 0, leased: 0, leased_deletions: 0 };
         match limit {
             Some(limit) => self.print_newest(request, limit as usize, &mut listing).await,
             None => self.print_all(request, &mut listing).await,
@@ -126,7 +127,10 @@ impl HistoryRun<'_> {
         let is_selected = self.selection.has(&change.key);
         let entry = self.listed_story(change).await?.map(|story| self.entry(story));
         listing.hidden += u64::from(is_selected && entry.is_none());
-        listing.leased += u64::from(entry.as_ref().is_some_and(|entry| entry.is_leased));
+        if let Some(entry) = entry.as_ref().filter(|entry| entry.is_leased) {
+            listing.leased += 1;
+            listing.leased_deletions += u64::from(entry.verb() == "deleted");
+        }
         Ok(entry)
     }
 
@@ -206,6 +210,13 @@ impl BatchListing<'_> {
             if count > 0 {
                 print(format_args!("hidden: {} {whose} (--all lists them)", counted(count, "write")))?;
             }
+        }
+        if self.leased_deletions > 0 {
+            print(format_args!(
+                "among them {}: no undo brings a lease back, so let the holders write their keys again; \
+                 `undo KEY --leased` restores a key that then never expires",
+                counted(self.leased_deletions, "deletion")
+            ))?;
         }
         Ok(())
     }

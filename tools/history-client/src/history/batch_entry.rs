@@ -6,7 +6,7 @@ use bytes::Bytes;
 use objects::{ReadableValue, escaped_line};
 use serde_json::Value;
 
-use super::bookkeeping::{MANAGERS, are_controllers, is_manual};
+use super::bookkeeping::{MANAGERS, UNDO_MANAGER, are_controllers, is_manual};
 use super::facts::{items, text};
 use super::helm_records::HelmPart;
 use super::series::{WritePatterns, patterns};
@@ -21,38 +21,38 @@ pub(super) enum WriteKind {
     Deletion,
 }
 
-/// What a batch needs of one change.
+/// What a batch needs of one change. What is only compared is a hash.
 #[derive(Clone, Debug)]
 pub struct BatchEntry {
     pub key: Bytes,
     pub moment: pb::Moment,
     /// The change as its listing prints it.
     pub text: String,
+    /// The holder of a lease wrote it, or the lease has ended. It is not listed.
+    pub is_leased: bool,
+    pub(super) key_hash: u64,
     pub(super) kind: WriteKind,
     /// A deletion names no tool. There this is the program that managed the object, which may prune it.
     pub(super) tool: String,
     pub(super) cluster: Option<KubeRegistry>,
-    pub(super) namespace: Option<String>,
+    pub(super) namespace: Option<Bytes>,
+    /// The cluster, tool and action that like changes share. `None` if it is like no other.
+    pub(super) author: Option<u64>,
+    /// `Some` if neither a tool nor a namespace speaks for its author, so that it needs a series in its folder.
+    pub(super) patterns: Option<WritePatterns>,
     pub(super) helm: Option<HelmPart>,
-    /// The keys of its namespace and definition, and the uids of its owners.
-    pub(super) parents: Vec<Bytes>,
-    /// How other changes name it among their parents.
-    pub(super) names: Vec<Bytes>,
+    /// Its namespace, definition and owners, and how other changes name it among theirs.
+    pub(super) parents: Vec<u64>,
+    pub(super) name: u64,
     /// It deletes a namespace or a definition.
     pub(super) is_teardown: bool,
-    /// The holder of a lease wrote it, or the lease has ended. It is not listed.
-    pub is_leased: bool,
     /// Equal for edits of the same fields of one key, and for a tool's creations or deletions in one folder.
     pub(super) shape: u64,
-    pub(super) patterns: WritePatterns,
-    /// The list sets these: it is an edit that is made again and again, or a plain key's change outside a series.
-    pub(super) recurs: bool,
-    pub(super) is_alone: bool,
 }
 
 impl BatchEntry {
     pub fn of(story: &ChangeStory, selection: &KeySelection) -> BatchEntry {
-        let pb::Change { key, before, after, moment, .. } = &story.change;
+        let pb::Change { key, before, after, moment, is_by_undo, .. } = &story.change;
         let paths = Vec::from_iter(story.changes.fields.iter().map(|field| field.path.as_str()));
         let kind = match story.verb {
             verb if verb == "deleted" || paths.contains(&"metadata.deletionTimestamp") => WriteKind::Deletion,
@@ -60,43 +60,46 @@ impl BatchEntry {
             _ => WriteKind::Edit,
         };
 
-        let deleted = match (kind, before) {
-            (WriteKind::Deletion, Some(last)) => Some(ReadableValue::of(&last.value)),
-            _ => None,
-        };
+        let is_deletion = kind == WriteKind::Deletion;
+        let deleted = if is_deletion { before.as_ref().map(|last| ReadableValue::of(&last.value)) } else { None };
         let object = deleted.as_ref().or(story.value.as_ref()).and_then(ReadableValue::object).unwrap_or(&Value::Null);
-        let tool = if kind == WriteKind::Deletion { program_of(object) } else { story.changes.authors.join(", ") };
+        let tool = if is_deletion { program_of(object) } else { story.changes.authors.join(", ") };
         // Helm writes as both `Helm` and `helm`.
         let tool = escaped_line(tool.to_lowercase());
 
-        let parts = selection.registry_of(key).parse(key);
-        let owners = items(object, "/metadata/ownerReferences").iter().map(|owner| text(owner, "/uid"));
-        let parents = selection.containers_of(key).into_iter().chain(owners.map(|uid| detached(uid.as_bytes())));
-        let mut names = vec![detached(text(object, "/metadata/uid").as_bytes())];
-        names.retain(|uid| !uid.is_empty());
-        if selection.is_container(key) {
-            names.push(detached(key));
-        }
+        let cluster = selection.cluster_of(key);
+        let prefix = cluster.map_or("", KubeRegistry::prefix);
+        let namespace = cluster.and_then(|cluster| cluster.parse(key)?.own_namespace());
+        let has_evidence = if is_deletion { namespace.is_some() } else { !tool.is_empty() };
+        let action = if has_evidence && !is_deletion { None } else { Some(kind) };
+        let is_container = selection.is_container(key);
+        let is_teardown = is_deletion && is_container;
 
+        let key_hash = hash(key);
+        let by_uid = |uid: &str| hash((prefix, uid));
+        let owners = items(object, "/metadata/ownerReferences").iter().map(|owner| by_uid(text(owner, "/uid")));
         let leases = Vec::from_iter(before.iter().chain(after).map(|version| version.lease));
-        let shape = if kind == WriteKind::Edit { hash((&tool, key, paths)) } else { hash((&tool, folder(key), kind)) };
         BatchEntry {
             key: detached(key),
             moment: moment.unwrap_or_default(),
             text: String::new(),
-            kind,
-            tool,
-            cluster: selection.cluster_of(key).cloned(),
-            namespace: parts.and_then(|parts| parts.own_namespace()).map(str::to_owned),
-            helm: parts.and_then(|parts| HelmPart::of(key, parts.namespace.unwrap_or_default(), object)),
-            parents: parents.collect(),
-            names,
-            is_teardown: kind == WriteKind::Deletion && selection.is_container(key),
             is_leased: !leases.is_empty() && !leases.contains(&0),
-            shape,
-            patterns: patterns(key, after.as_ref().map_or(&[], |version| &version.value)),
-            recurs: false,
-            is_alone: false,
+            key_hash,
+            kind,
+            cluster: cluster.cloned(),
+            namespace: namespace.map(|name| detached(name.as_bytes())),
+            author: if is_teardown { None } else { Some(hash((prefix, &tool, action))) },
+            patterns: if has_evidence { None } else { Some(patterns(key, after.as_ref().map_or(&[], |kv| &kv.value))) },
+            helm: if *is_by_undo || tool == UNDO_MANAGER { None } else { HelmPart::of(key, namespace, object) },
+            parents: selection.containers_of(key).iter().map(hash).chain(owners).collect(),
+            name: if is_container { key_hash } else { by_uid(text(object, "/metadata/uid")) },
+            is_teardown,
+            shape: if kind == WriteKind::Edit {
+                hash((&tool, key_hash, paths))
+            } else {
+                hash((&tool, folder(key), kind))
+            },
+            tool,
         }
     }
 
@@ -105,6 +108,14 @@ impl BatchEntry {
             WriteKind::Creation => "created",
             WriteKind::Edit => "changed",
             WriteKind::Deletion => "deleted",
+        }
+    }
+
+    /// The namespace or folder that like changes share.
+    pub(super) fn place(&self) -> Bytes {
+        match self.patterns {
+            Some(_) => self.key.slice_ref(folder(&self.key)),
+            None => self.namespace.clone().unwrap_or_default(),
         }
     }
 

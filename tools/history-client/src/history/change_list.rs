@@ -1,53 +1,47 @@
 //! The list from which a user picks a change: it groups changes into [batches](super::batches) in bounded memory.
 //!
-//! A program that writes all the time would bury a person's change. No program is known by name: a batch is *folded*
-//! into a later one that repeats all its changes. So the newest always stays, with its undo.
+//! Two commands cost a user seconds, and one batch too wide costs a colleague's work. So in doubt a batch ends. The
+//! changes of one revision in one cluster are a batch. It continues an earlier one only in these cases:
+//!
+//! - That batch deleted its namespace, definition or owner, and it is a deletion too.
+//! - That batch is a run of Helm, and the release's record shows that it belongs to it.
+//! - Both have the same author and place, no key in common, and no pause between them. For plain keys, no other change
+//!   lies between them either.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{HashMap, HashSet};
 use std::mem::take;
 
-use bytes::Bytes;
-
-use super::batch_entry::{BatchEntry, WriteKind};
-use super::batches::{BatchSource, ChangeBatch, LONG_PAUSE_MS, PAUSE_MS, STEADY_WRITES};
+use super::batch_entry::{BatchEntry, WriteKind, hash};
+use super::batches::{ChangeBatch, PAUSE_MS, STEADY_WRITES};
 use super::bookkeeping::is_manual;
-use super::helm_records::HelmRun;
+use super::helm_records::HelmStage;
 use super::series;
 use crate::{KeySelection, KubeRegistry, pb};
 
-/// An edit that is made this often stays apart from others, and is folded.
-const RECURRING_EDITS: usize = 3;
+/// A hook, a rollout or a finalizer may take this long.
+const LONG_PAUSE_MS: u64 = 900_000;
+/// An edit that is made this often is folded.
 const FOLDED_EDITS: usize = 5;
 /// Beyond this many entries, the older half of the batches is complete.
 const HELD_ENTRIES_MAX: usize = 4000;
 
-/// What leads from a change to the batch that it may continue.
-#[derive(PartialEq, Eq, Hash)]
-enum BatchLink {
-    /// The deletion of a namespace, a definition or an owner.
-    Deleted(Bytes),
-    Release(String),
-    Source(BatchSource),
-}
+/// A batch with the number by which links name it.
+type NumberedBatch = (usize, ChangeBatch);
 
 pub struct ChangeList<'a> {
     selection: &'a KeySelection,
     since: i64,
     entries_max: usize,
     cut: Option<pb::Moment>,
-    /// By their numbers.
-    batches: BTreeMap<usize, ChangeBatch>,
+    batches: HashMap<usize, ChangeBatch>,
     next_number: usize,
-    links: HashMap<(String, BatchLink), usize>,
+    /// Leads from a deleted parent, a release or a source to its newest batch.
+    links: HashMap<u64, usize>,
     /// The changes of the newest revision, by cluster. More of them may follow.
     newest: Vec<ChangeBatch>,
     /// The last two revisions that changed the selection.
     previous: i64,
     revision: i64,
-}
-
-fn link(cluster: Option<&KubeRegistry>, link: BatchLink) -> (String, BatchLink) {
-    (cluster.map_or("", KubeRegistry::prefix).to_owned(), link)
 }
 
 impl<'a> ChangeList<'a> {
@@ -58,7 +52,7 @@ impl<'a> ChangeList<'a> {
             since,
             entries_max,
             cut: None,
-            batches: BTreeMap::new(),
+            batches: HashMap::new(),
             next_number: 0,
             links: HashMap::new(),
             newest: Vec::new(),
@@ -75,30 +69,22 @@ impl<'a> ChangeList<'a> {
     /// Takes changes that are not older than those of earlier calls. Those of one revision keep their order.
     pub fn add(&mut self, mut entries: Vec<BatchEntry>) {
         entries.sort_by_key(|entry| entry.moment.revision);
-        let mut edits = HashMap::<u64, usize>::new();
-        for entry in entries.iter().filter(|entry| entry.kind == WriteKind::Edit) {
-            *edits.entry(entry.shape).or_default() += 1;
-        }
-
-        for entry in &mut entries {
-            entry.recurs = edits.get(&entry.shape).is_some_and(|count| *count >= RECURRING_EDITS);
-        }
-        series::mark(&mut entries);
+        series::find_authors(&mut entries);
 
         for entry in entries {
-            if entry.moment.revision > self.newest.first().map_or(0, |batch| batch.last.revision) {
-                self.place_newest();
+            let single = ChangeBatch::new(entry, self.selection);
+            if self.newest.first().is_some_and(|batch| batch.last.revision < single.last.revision) {
+                take(&mut self.newest).into_iter().for_each(|next| self.place(next));
             }
-            if self.selection.has(&entry.key) && entry.moment.revision > self.revision {
+            if single.is_selected && single.last.revision > self.revision {
                 self.previous = self.revision;
-                self.revision = entry.moment.revision;
+                self.revision = single.last.revision;
             }
             // No range passes over it: the undo would find it there.
-            if entry.is_leased {
+            if single.first().is_leased {
                 continue;
             }
 
-            let single = ChangeBatch::new(entry, self.selection);
             match self.newest.iter_mut().find(|batch| batch.cluster == single.cluster) {
                 Some(batch) => batch.absorb(single, self.previous, self.entries_max),
                 None => self.newest.push(single),
@@ -106,179 +92,144 @@ impl<'a> ChangeList<'a> {
         }
     }
 
-    fn place_newest(&mut self) {
-        for next in take(&mut self.newest) {
-            let number = self.continued_by(&next).unwrap_or(self.next_number);
-            let is_cut = self.may_be_cut(&next);
-            let run = HelmRun::begun_by(&next);
-            self.update_links(&next, number);
-
-            if let Some(batch) = self.batches.get_mut(&number) {
-                if let Some(run) = &mut batch.helm {
-                    run.follow(next.first());
+    /// Takes the changes of one revision in one cluster.
+    fn place(&mut self, mut next: ChangeBatch) {
+        let number = self.continued_by(&next).unwrap_or(self.next_number);
+        let is_first_of_source = next.source().is_some_and(|source| self.links.insert(source, number).is_none());
+        for entry in &next.entries {
+            if entry.kind == WriteKind::Deletion {
+                self.links.insert(entry.name, number);
+            } else if entry.kind == WriteKind::Creation {
+                // Nothing is created in a namespace while it is being deleted, so it lives again.
+                for name in entry.parents.iter().chain([&entry.name]) {
+                    self.links.remove(name);
                 }
-                let previous = if next.is_selected { self.previous } else { next.last.revision - 1 };
-                batch.absorb(next, previous, self.entries_max);
-                continue;
             }
-
-            let mut batch = next;
-            if let Some(run) = &run {
-                self.links.insert(link(batch.cluster.as_ref(), BatchLink::Release(run.release.clone())), number);
-                batch.source = None;
-            }
-            batch.helm = run;
-            batch.is_cut = is_cut;
-            self.batches.insert(number, batch);
-            self.next_number += 1;
         }
+
+        if let Some(batch) = self.batches.get_mut(&number) {
+            batch.helm = batch.helm_stage_after(next.first()).or(batch.helm);
+            let previous = if next.is_selected { self.previous } else { next.last.revision - 1 };
+            return batch.absorb(next, previous, self.entries_max);
+        }
+
+        if next.begins_helm_run() {
+            self.links.extend(release_link(next.first()).map(|link| (link, number)));
+            next.helm = Some(HelmStage::AtWork);
+            next.author = None;
+        }
+        let may_continue = self.previous == 0 || (next.cluster.is_some() && is_first_of_source);
+        let is_near_cut = self.cut.is_some_and(|cut| next.last.time_ms <= cut.time_ms + PAUSE_MS);
+        next.is_cut = next.last.revision <= self.since || (is_near_cut && may_continue);
+        self.batches.insert(number, next);
+        self.next_number += 1;
     }
 
     /// The number of the batch that a revision's changes continue.
     fn continued_by(&self, next: &ChangeBatch) -> Option<usize> {
-        let find = |to: BatchLink| {
-            let number = *self.links.get(&link(next.cluster.as_ref(), to))?;
-            let batch = self.batches.get(&number)?;
+        let find = |link: u64| {
+            let (number, batch) = self.batches.get_key_value(self.links.get(&link)?)?;
             let has_same_side = (batch.last.revision > self.since) == (next.last.revision > self.since);
-            (has_same_side && batch.reaches(next.last, LONG_PAUSE_MS)).then_some((number, batch))
+            (has_same_side && batch.reaches(next.last, LONG_PAUSE_MS)).then_some((*number, batch))
         };
 
         // An apiserver writes one key in each revision.
         let entry = next.first();
         if next.count == 1 {
-            let mut parents = entry.parents.iter().filter_map(|parent| find(BatchLink::Deleted(parent.clone())));
-            if entry.kind == WriteKind::Deletion
-                && let Some((number, _)) = parents.next()
+            if next.has_deletion
+                && let Some((number, _)) = entry.parents.iter().copied().find_map(find)
             {
                 return Some(number);
             }
-
-            if let Some(part) = &entry.helm
-                && let Some((number, batch)) = find(BatchLink::Release(part.release().to_owned()))
-                && batch.helm.as_ref().is_some_and(|run| run.has_made(batch, entry, part))
+            if let Some((number, batch)) = release_link(entry).and_then(find)
+                && batch.helm_stage_after(entry).is_some()
             {
                 return Some(number);
-            }
-            if HelmRun::begun_by(next).is_some() {
-                return None;
             }
         }
 
-        let (number, batch) = find(BatchLink::Source(next.source.clone()?))?;
+        let (number, batch) = find(next.source()?)?;
         let is_interrupted = next.cluster.is_none() && batch.last.revision != self.previous;
-        if entry.is_alone || batch.first().is_alone {
-            return None;
-        }
-        let is_like = batch.source == next.source && batch.keys.is_disjoint(&next.keys);
+        let is_like = batch.source() == next.source() && batch.keys.is_disjoint(&next.keys) && !next.begins_helm_run();
         (is_like && !is_interrupted && batch.reaches(next.last, PAUSE_MS)).then_some(number)
-    }
-
-    fn update_links(&mut self, next: &ChangeBatch, number: usize) {
-        let cluster = next.cluster.as_ref();
-        for entry in &next.entries {
-            let deleted = |name: &Bytes| link(cluster, BatchLink::Deleted(name.clone()));
-            match entry.kind {
-                WriteKind::Deletion => self.links.extend(entry.names.iter().map(|name| (deleted(name), number))),
-                // Nothing is created in a namespace while it is being deleted, so it lives again.
-                WriteKind::Creation => {
-                    for name in entry.names.iter().chain(&entry.parents) {
-                        self.links.remove(&deleted(name));
-                    }
-                }
-                WriteKind::Edit => {}
-            }
-        }
-
-        if let Some(source) = &next.source {
-            self.links.insert(link(cluster, BatchLink::Source(source.clone())), number);
-        }
-        if next.first().helm.as_ref().is_some_and(|part| part.is_record()) {
-            self.links.insert(link(cluster, BatchLink::Release(HelmRun::ANY.to_owned())), number);
-        }
-    }
-
-    /// True if a revision's changes may continue a batch that was not read.
-    fn may_be_cut(&self, next: &ChangeBatch) -> bool {
-        let is_first = match (&next.cluster, &next.source) {
-            (Some(cluster), Some(source)) => {
-                !self.links.contains_key(&link(Some(cluster), BatchLink::Source(source.clone())))
-            }
-            _ => self.previous == 0,
-        };
-        next.last.revision <= self.since
-            || self.cut.is_some_and(|cut| is_first && next.last.time_ms <= cut.time_ms + PAUSE_MS)
     }
 
     /// Returns the oldest batches if the list has grown long.
     pub fn take_older(&mut self) -> Vec<ChangeBatch> {
-        self.fold();
-        if self.batches.values().map(|batch| batch.entries.len()).sum::<usize>() <= HELD_ENTRIES_MAX {
-            return Vec::new();
+        let mut older = folded(take(&mut self.batches));
+        let is_long = older.iter().map(|(_, batch)| batch.entries.len()).sum::<usize>() > HELD_ENTRIES_MAX;
+        self.batches.extend(older.split_off(if is_long { older.len() / 2 } else { 0 }));
+        if is_long {
+            self.links.retain(|_, number| self.batches.contains_key(number));
         }
-
-        let older = self.take(self.batches.len() / 2);
-        self.links.retain(|_, number| self.batches.contains_key(number));
-        older
+        listed(older)
     }
 
     /// The remaining batches, in the order of their last changes.
     pub fn finish(mut self) -> Vec<ChangeBatch> {
-        self.place_newest();
-        self.fold();
-        self.take(self.batches.len())
+        take(&mut self.newest).into_iter().for_each(|next| self.place(next));
+        listed(folded(self.batches))
     }
+}
 
-    fn numbers_by_age(&self) -> Vec<usize> {
-        let mut ends = Vec::from_iter(self.batches.iter().map(|(number, batch)| (batch.last.revision, *number)));
-        ends.sort_unstable();
-        ends.into_iter().map(|(_, number)| number).collect()
-    }
+fn release_link(entry: &BatchEntry) -> Option<u64> {
+    Some(hash((&entry.helm.as_ref()?.release, entry.cluster.as_ref().map(KubeRegistry::prefix))))
+}
 
-    /// Of the batches outside the selection, only the cluster-wide ones that one command may have made too are listed.
-    fn take(&mut self, count: usize) -> Vec<ChangeBatch> {
-        let oldest = self.numbers_by_age().into_iter().take(count).filter_map(|number| self.batches.remove(&number));
-        let (mut listed, others): (Vec<_>, Vec<_>) = oldest.partition(|batch| batch.is_selected);
-        for other in others {
-            let is_cluster_wide = other.first().namespace.is_none();
-            if is_cluster_wide && listed.iter().any(|own| own.is_selected && own.may_share_run(&other)) {
-                listed.push(other);
-            }
+/// Of the batches outside the selection, only the cluster-wide ones that one command may have made too are listed.
+fn listed(batches: Vec<NumberedBatch>) -> Vec<ChangeBatch> {
+    let (mut listed, others): (Vec<_>, Vec<_>) = batches.into_iter().partition(|(_, batch)| batch.is_selected);
+    for (number, other) in others {
+        let may_share_run = |(_, own): &NumberedBatch| {
+            (own.reaches(other.first().moment, PAUSE_MS) && other.reaches(own.first().moment, PAUSE_MS))
+                && (own.is_selected && own.first().may_be_manual())
+                && (own.tool(), own.has_deletion) == (other.tool(), other.has_deletion)
+        };
+        if other.first().namespace.is_none() && listed.iter().any(may_share_run) {
+            listed.push((number, other));
         }
-        listed.sort_by_key(|batch| batch.last.revision);
-        listed
     }
+    listed.sort_by_key(|(number, batch)| (batch.last.revision, *number));
+    listed.into_iter().map(|(_, batch)| batch).collect()
+}
 
-    fn fold(&mut self) {
+/// Sorts batches by their last changes, and drops those whose changes are all routine and repeated in later ones.
+///
+/// A program that writes all the time would bury a person's change. Its newest batch always stays, with its undo.
+fn folded(batches: HashMap<usize, ChangeBatch>) -> Vec<NumberedBatch> {
+    let mut batches = Vec::from_iter(batches);
+    batches.sort_unstable_by_key(|(number, batch)| (batch.last.revision, *number));
+    let shapes_of = |batch: &ChangeBatch| {
         // A deletion of several keys at once is rarely routine.
-        let may_fold = |batch: &ChangeBatch| {
-            let is_bulk = batch.has_deletion && batch.count > batch.writes;
-            batch.source.is_some() && !is_manual(batch.tool()) && !is_bulk
-        };
-        let mut repeats = HashMap::<u64, usize>::new();
-        for batch in self.batches.values().filter(|batch| may_fold(batch)) {
-            batch.shapes.keys().for_each(|shape| *repeats.entry(*shape).or_default() += batch.repeats);
-        }
-        let is_routine = |(shape, kind): (&u64, &WriteKind)| {
-            let least = if *kind == WriteKind::Edit { FOLDED_EDITS } else { STEADY_WRITES };
-            repeats.get(shape).is_some_and(|count| *count >= least)
-        };
-
-        let mut heirs = HashMap::<u64, usize>::new();
-        for number in self.numbers_by_age().into_iter().rev() {
-            let Some(batch) = self.batches.get(&number).filter(|batch| may_fold(batch)) else { continue };
-            let is_repeated = batch.shapes.iter().all(|shape| is_routine(shape) && heirs.contains_key(shape.0));
-            if !is_repeated {
-                for shape in batch.shapes.keys() {
-                    heirs.entry(*shape).or_insert(number);
-                }
-                continue;
-            }
-
-            let heir = heirs.get(&batch.first().shape).copied();
-            let folded = self.batches.remove(&number).expect("it was just read");
-            let heir = heir.and_then(|heir| self.batches.get_mut(&heir)).expect("an heir is never folded");
-            heir.folded += folded.count + folded.folded;
-            heir.repeats += folded.repeats;
-        }
+        let is_bulk = batch.has_deletion && batch.count > batch.writes;
+        let stays = is_bulk || batch.first().is_teardown || batch.helm.is_some() || is_manual(batch.tool());
+        let entries = if stays || batch.count > batch.entries.len() { &[] } else { batch.entries.as_slice() };
+        HashSet::<_>::from_iter(entries.iter().map(|entry| (entry.shape, entry.kind)))
+    };
+    let mut repeats = HashMap::<_, usize>::new();
+    for (_, batch) in &batches {
+        shapes_of(batch).into_iter().for_each(|shape| *repeats.entry(shape).or_default() += 1 + batch.folded);
     }
+    repeats.retain(|(_, kind), count| *count >= if *kind == WriteKind::Edit { FOLDED_EDITS } else { STEADY_WRITES });
+
+    let mut kept = Vec::<NumberedBatch>::new();
+    let mut heirs = HashMap::<u64, usize>::new();
+    for (number, batch) in batches.into_iter().rev() {
+        let shapes = shapes_of(&batch);
+        let is_repeated = |shape: &(u64, WriteKind)| repeats.contains_key(shape) && heirs.contains_key(&shape.0);
+        if !shapes.is_empty()
+            && shapes.iter().all(is_repeated)
+            && let Some((_, heir)) = heirs.get(&batch.first().shape).and_then(|nth| kept.get_mut(*nth))
+        {
+            heir.folded += batch.count + batch.folded;
+            continue;
+        }
+
+        for (shape, _) in shapes {
+            heirs.entry(shape).or_insert(kept.len());
+        }
+        kept.push((number, batch));
+    }
+    kept.reverse();
+    kept
 }

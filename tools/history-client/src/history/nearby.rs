@@ -5,7 +5,7 @@
 
 use tonic::Status;
 
-use crate::client::ChangeReader;
+use crate::client::{ChangeReader, detached};
 use crate::{ApiClient, BatchEntry, KeySelection, one_key, pb};
 
 /// The revisions, and the changes, that are read before and behind the namespace's own.
@@ -37,13 +37,9 @@ impl<'a> NearbyChanges<'a> {
             let Some((first, last)) = run.first().zip(run.last()) else { continue };
             let [first, last] = [first, last].map(|entry| entry.moment.revision);
             let span = |first: i64, last: i64| pb::VersionsRequest {
-                keys: Some(widened.keys.clone()),
-                from: from.max(first),
-                upto: upto.min(last),
-                keys_only: !run.iter().any(|entry| entry.helm.as_ref().is_some_and(|part| part.is_record())),
+                keys_only: !run.iter().any(|entry| entry.helm.as_ref().is_some_and(|part| part.status.is_some())),
                 in_order: true,
-                marks_corrupt: true,
-                ..Default::default()
+                ..request(widened.keys.clone(), from.max(first), upto.min(last))
             };
             nearby.requests.extend([
                 pb::VersionsRequest { limit: MARGIN.into(), newest_first: true, ..span(first - margin, first - 1) },
@@ -78,18 +74,12 @@ impl<'a> NearbyChanges<'a> {
             }
             if self.selection.registry.parse(&change.key).is_some_and(|object| object.own_namespace().is_none()) {
                 let revision = change.moment.unwrap_or_default().revision;
-                let keys = Some(one_key(change.key));
-                let request = pb::VersionsRequest {
-                    keys,
-                    from: revision,
-                    upto: revision,
-                    marks_corrupt: true,
-                    ..Default::default()
-                };
-                if let Some(change) = self.client.versions(request).await?.all().await?.pop() {
-                    return Ok(Some(change));
-                }
+                self.requests.push(request(one_key(detached(&change.key)), revision, revision));
             }
         }
     }
+}
+
+fn request(keys: pb::Keys, from: i64, upto: i64) -> pb::VersionsRequest {
+    pb::VersionsRequest { keys: Some(keys), from, upto, marks_corrupt: true, ..Default::default() }
 }

@@ -120,7 +120,7 @@ fn objects_share_a_batch_for_the_same_tool_or_action_in_one_place() {
         "1::-:a 1::-:/secrets/n/b 2:replace:+:a | 1..2 3..3",
         "1::-:a 1::-:theirs 1::-:/clusterroles/a 1::-:/persistentvolumes/a 1::-:b | 2..2 3..3 4..4 1..1,5..5",
         "1::?:a 1::-:a 1:apply:~:b 1::+:c | 1..1 2..2 3..3 4..4",
-        "1::?:a 1::?:b 1::?:/secrets/n/a | 1..2 3..3",
+        "1::?:a 1::?:b 1::-:/clusterroles/a 1::-:/clusterroles/b | 1..1 2..2 3..3 4..4",
         "1::-:a 1:sternpost-undo:+:a 1::-:a | 1..1 2..2 3..3",
     ];
     check(&everything(), &rows);
@@ -144,12 +144,12 @@ fn a_run_of_helm_lasts_as_long_as_its_record_says() {
     let rows = [
         "1:helm:+:1 1:helm:~:1 2:helm:+:2 2:helm:~:chart 9:edit:~:x 99:helm:~:1 99:helm:~:2 | 1..2 5..5 3..4,6..7",
         "1::!:2 1:helm:~:chart 9:edit:~:x 99::?:1 99::?:2 | 3..3 1..2,4..5",
-        "1::!:1 1::?:1 1:helm:+:hook 30:helm:+:chart 30::?:1 31::?:1 | 1..5 6..6",
+        "1::!:1 1::?:1 1:helm:+:hook 30:helm:+:chart 30::?:1 31::?:1 | 3..3 1..2,4..5 6..6",
         "1:helm:+:2 2:edit:~:chart 2::-:a 2::?:b 3:helm:~:2 | 2..2 3..3 4..4 1..1,5..5",
         "1:helm:+:2 9:helm:~:a 9:helm:~:chart 9:helm:~:2 | 2..2 1..1,3..4",
         "1:helm:+:2 2::-:chart 9::-:/secrets/n/chart 30:helm:~:2 | 3..3 1..2,4..4",
         "1:helm:+:2 1:helm:+:chart 1::-:chart 1::-:2 | 1..2 3..4",
-        "1:helm:+:2 1:helm:>:2 1:helm:+:hook 30::-:hook 30:helm:~:2 31:helm:>:2 90::-:chart 90::-:1 90::-:2 | 1..5 6..9",
+        "1:helm:+:2 1:helm:>:2 1:helm:+:hook 30::-:hook 30:helm:~:2 31:helm:>:2 90::-:chart 90::-:1 90::-:2 | 3..3 4..4 1..2,5..5 6..9",
         "1::!:2 1::?:2 30:helm:~:chart 30::?:1 30::?:2 31::?:2 31::-:chart 31::-:2 | 1..5 6..8",
         "1:helm:+:2 1:helm:~:1 1:helm:~:2 1::-:1 1::-:chart | 1..3 4..5",
         "1:helm:+:2 9:sternpost-undo:~:1 9:sternpost-undo:~:chart | 1..1 2..3",

@@ -119,11 +119,13 @@ impl KeySelection {
 impl ChangeBatch {
     /// The keys to which its revisions apply. `None` if they do not print as they are.
     pub fn target(&self, selection: &KeySelection) -> Option<UndoTarget> {
-        match self.plain_folder() {
-            _ if self.is_wider => Some(UndoTarget::AllObjects),
+        if self.is_wider {
+            Some(UndoTarget::AllObjects)
+        } else if self.cluster.is_none() && selection.has_several_clusters() {
             // One range deletion may have hit plain keys and several clusters.
-            Some(folder) if selection.has_several_clusters() => UndoTarget::below(selection, folder),
-            _ => UndoTarget::several(selection),
+            UndoTarget::below(selection, &self.place)
+        } else {
+            UndoTarget::several(selection)
         }
     }
 
