@@ -2,6 +2,7 @@
 //!
 //! A compaction still takes effect for all readers at once. Only the removal waits.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -17,6 +18,8 @@ const PIN_IDLE_MAX: Duration = Duration::from_secs(30);
 pub(crate) struct RevisionPin {
     revision: Revision,
     last_step: Mutex<Duration>,
+    /// Progress that is not dated yet.
+    was_used: AtomicBool,
 }
 
 /// The pins that have not ended.
@@ -25,7 +28,7 @@ pub(super) struct RevisionPins(Vec<Weak<RevisionPin>>);
 
 impl RevisionPins {
     pub(super) fn add(&mut self, revision: Revision, now: Duration) -> Arc<RevisionPin> {
-        let pin = Arc::new(RevisionPin { revision, last_step: Mutex::new(now) });
+        let pin = Arc::new(RevisionPin { revision, last_step: Mutex::new(now), was_used: AtomicBool::new(false) });
         self.0.retain(|known| known.strong_count() > 0);
         self.0.push(Arc::downgrade(&pin));
         pin
@@ -48,6 +51,9 @@ impl RevisionPins {
     /// Ends the pins below `compacted` that have stalled, and all of them if space is scarce.
     pub(super) fn end_below(&mut self, compacted: Revision, space_is_scarce: bool, now: Duration) {
         let stays = |pin: Arc<RevisionPin>| {
+            if pin.was_used.swap(false, Ordering::Relaxed) {
+                pin.record_progress(now);
+            }
             pin.revision >= compacted || (!space_is_scarce && now < *lock(&pin.last_step) + PIN_IDLE_MAX)
         };
         self.0.retain(|pin| pin.upgrade().is_some_and(stays));
@@ -59,8 +65,12 @@ impl RevisionPin {
         self.revision
     }
 
-    /// Keeps the pin from counting as stalled.
-    pub(crate) fn record_progress(&self, now: Duration) {
+    /// Keeps the pin from counting as stalled, without a lock or a clock. The next search for stalled pins dates it.
+    pub(crate) fn record_use(&self) {
+        self.was_used.store(true, Ordering::Relaxed);
+    }
+
+    fn record_progress(&self, now: Duration) {
         *lock(&self.last_step) = now;
     }
 }

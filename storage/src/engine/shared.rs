@@ -41,9 +41,9 @@ use crate::mvcc::apply::State;
 use crate::mvcc::apply::recovery::RecoveredState;
 use crate::mvcc::apply::time::StoreTime;
 use crate::mvcc::apply::txn::{check_at, resolve_at};
-use crate::mvcc::read::Sources;
 use crate::mvcc::read::range::bounds;
 use crate::mvcc::read::range_count::{Answer, Question, RangeCountCache, RangeCounts};
+use crate::mvcc::read::{Sources, ValueCache};
 
 /// The published state: all data that a view needs, updated atomically under one lock.
 #[derive(Debug)]
@@ -114,6 +114,7 @@ pub(crate) struct Shared {
     pub(crate) pauses: Arc<Pauses>,
     pub(crate) write_timeouts: Arc<WriteTimeouts>,
     pub(crate) counts: RangeCounts,
+    pub(crate) values: ValueCache,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) wall_clock: WallClock,
     pub(crate) meters: Meters,
@@ -150,6 +151,7 @@ impl Shared {
         });
 
         Shared {
+            values: ValueCache::new(options.value_cache_bytes(), volume.member.0, head.revision),
             head: Mutex::new(head),
             published: CountedCondvar::default(),
             db_changed: CountedCondvar::default(),

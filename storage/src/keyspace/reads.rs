@@ -17,9 +17,10 @@ use crate::model::change::Change;
 use crate::model::error::Error;
 use crate::model::permit::{ReadPermit, ToTheEnd};
 use crate::model::reply::{OpReply, RangeReply, TxnReply};
-use crate::model::request::{At, Content, KeyRange, Op, RangeRequest, Txn};
+use crate::model::request::{At, Content, KeyRange, Op, RangeEnd, RangeRequest, Txn};
 use crate::model::types::{Revision, RevisionPair};
 use crate::mvcc::apply::txn::{read_only, resolve_at};
+use crate::mvcc::read::ReadKind;
 use crate::mvcc::read::range::{RangeReader, Selected};
 use crate::mvcc::read::range_count::Question;
 
@@ -97,7 +98,12 @@ impl ServerHandle<'_> {
     /// Like `range`, but asks `permit` from time to time whether it may continue. Errors: `Compacted`, `Future`, those
     /// of `permit`.
     pub fn range_with(self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
-        self.0.while_open(|| self.0.select(request, permit)?.into_reply(permit))
+        self.0.while_open(|| {
+            let selected = self.0.select(request, permit)?;
+            let kind = if request.range.end == RangeEnd::SingleKey { ReadKind::Get } else { ReadKind::Scan };
+            let cache = self.0.inner.shared.values.for_read(selected.at, kind);
+            selected.into_reply(cache, permit)
+        })
     }
 
     /// Reads the keys of a range; the listing fetches the values on demand. Blocks on the disk. Errors: `Compacted`,
@@ -121,7 +127,7 @@ impl ServerHandle<'_> {
     pub fn read_txn(self, txn: &Txn) -> Result<TxnReply, Error> {
         let mut responses = Vec::new();
         let (revision, succeeded) = self.0.select_txn(txn, &ToTheEnd, &mut |selected| {
-            responses.push(OpReply::Range(selected.into_reply(&ToTheEnd)?));
+            responses.push(OpReply::Range(selected.into_reply(None, &ToTheEnd)?));
             Ok(())
         })?;
         Ok(TxnReply { revision, succeeded, responses })

@@ -16,8 +16,11 @@ pub struct Options {
     pub memtable_bytes: usize,
     /// The number of changes that are not in the database file yet. At half of it changes are flushed.
     pub memtable_changes: usize,
-    /// redb's page cache, in bytes.
+    /// Memory for pages of the database file and for decoded values, in bytes.
     pub cache_bytes: usize,
+    /// If true, values above 64 bytes that are read repeatedly get 62 % of `cache_bytes`. If false, pages get all of
+    /// it, as in the server, whose clients read most values once.
+    pub caches_values: bool,
     /// The size of a WAL segment, in bytes; up to four times that where frames are large. With the standard of 4 MiB,
     /// segments follow the load up to 64 MiB, unless `fixed_segments` is set.
     pub segment_bytes: u64,
@@ -60,12 +63,13 @@ impl Tuning {
 }
 
 impl Options {
-    /// The options of the server.
+    /// The default options.
     pub fn standard() -> Options {
         Options {
             memtable_bytes: 64 << 20,
             memtable_changes: 400_000,
             cache_bytes: 64 << 20,
+            caches_values: true,
             segment_bytes: SEGMENT_BYTES,
             fixed_segments: false,
             queue_commands: 10_000,
@@ -108,6 +112,14 @@ impl Options {
     #[must_use]
     pub fn with_segment_bytes(self, bytes: u64) -> Options {
         Options { segment_bytes: bytes, fixed_segments: true, ..self }
+    }
+
+    pub(crate) fn value_cache_bytes(&self) -> usize {
+        if self.caches_values { self.cache_bytes / 8 * 5 } else { 0 }
+    }
+
+    pub(crate) fn page_cache_bytes(&self) -> usize {
+        self.cache_bytes - self.value_cache_bytes()
     }
 
     pub(crate) fn segments_follow_load(&self) -> bool {

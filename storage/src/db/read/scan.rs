@@ -8,7 +8,7 @@
 
 use std::ops::Bound;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use redb::{ReadOnlyTable, ReadableTable};
 
 use super::merged_rows::MergedRows;
@@ -22,6 +22,9 @@ use crate::model::types::{Revision, RevisionPair};
 /// rows. With this limit, a key with few versions needs no seek, and one with many costs little more than an immediate
 /// seek.
 pub(crate) const SEEK_AFTER_ROWS: usize = 8;
+
+/// The most memory that a key of a scan shares with its neighbours.
+const BLOCK_BYTES_MAX: usize = 4096;
 
 /// A table that is open for reading.
 pub(crate) type ScannedRows = ReadOnlyTable<&'static [u8], &'static [u8]>;
@@ -77,8 +80,8 @@ impl DbReader {
         tombstones: Tombstones,
         read: impl FnOnce(Versions<'_>) -> Result<T, Error>,
     ) -> Result<Option<T>, Error> {
-        let prefix = layout::key_prefix(key);
-        let start = layout::index_key(&prefix, at);
+        let start = layout::index_key_of(key, at);
+        let (prefix, _) = start.split_at(start.len() - layout::PAIR_BYTES);
 
         // A key's rows in `kept_index` are its older ones, so the first table with a row has the answer.
         for table in std::iter::once(&self.index).chain(self.kept_index_for(at, tombstones)) {
@@ -117,6 +120,7 @@ impl DbReader {
         let end = end.map(layout::key_prefix);
         let mut rows = seek(&layout::key_prefix(start))?;
         let mut current = CurrentKey::default();
+        let mut buffer = ScanBuffer::default();
 
         while let Some((key, row)) = rows.next().in_table("index")? {
             // Skip the older rows of a visited key. This test comes first: it may apply to most rows.
@@ -135,7 +139,8 @@ impl DbReader {
             if oldest <= at {
                 current.is_visited = true;
                 let (found, version) = layout::read_index_row(key.value(), row.value())?.newest(at)?;
-                if !visit(layout::unescape(prefix)?, found, version.to_version()) {
+                let user_key = buffer.copy(&layout::unescaped(prefix)?);
+                if !visit(user_key, found, version.to_version_with(|value| buffer.copy(value))) {
                     return Ok(());
                 }
             } else if current.skip_row() {
@@ -175,6 +180,31 @@ impl DbReader {
 
 fn owned((at, version): (RevisionPair, Indexed<'_>)) -> VersionAt {
     (at, version.to_version())
+}
+
+/// Memory for the keys and small values of a scan, which saves an allocation for each.
+///
+/// A key pins its whole block. So the blocks begin small, and double up to `BLOCK_BYTES_MAX`.
+#[derive(Default)]
+struct ScanBuffer {
+    spare: BytesMut,
+    copied_bytes: usize,
+}
+
+impl ScanBuffer {
+    #[inline]
+    fn copy(&mut self, bytes: &[u8]) -> Bytes {
+        self.copied_bytes += bytes.len();
+        if bytes.len() > self.spare.capacity() {
+            // A long key would leave much of a block unused.
+            if bytes.len() > BLOCK_BYTES_MAX / 8 {
+                return Bytes::copy_from_slice(bytes);
+            }
+            self.spare = BytesMut::with_capacity(self.copied_bytes.min(BLOCK_BYTES_MAX));
+        }
+        self.spare.extend_from_slice(bytes);
+        self.spare.split().freeze()
+    }
 }
 
 /// The key whose rows a scan is passing.

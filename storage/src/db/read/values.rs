@@ -23,18 +23,24 @@ impl DbReader {
         self.value_of(&self.fetched(self.read_version(&mut None, at)?, &mut self.files.caching_reader())?)
     }
 
-    /// The values of the puts at these revision pairs. Reads them in disk order, and returns them in the given order.
+    /// Sorts `wanted` into disk order, and calls `each` with the number of each revision pair and the value of its put.
     /// Errors: as `value`.
-    pub(crate) fn values(&self, revision_pairs: &[RevisionPair]) -> Result<Vec<Bytes>, Error> {
+    pub(crate) fn each_value(
+        &self,
+        wanted: &mut [(usize, RevisionPair)],
+        mut each: impl FnMut(usize, Bytes),
+    ) -> Result<(), Error> {
         let mut last = None;
         let mut reader = self.files.caching_reader();
-        in_disk_order(revision_pairs, |at| {
-            self.value_of(&self.fetched(self.read_version(&mut last, at)?, &mut reader)?)
-        })
+        wanted.sort_unstable_by_key(|(_, at)| *at);
+        for (number, at) in wanted {
+            each(*number, self.value_of(&self.fetched(self.read_version(&mut last, *at)?, &mut reader)?)?);
+        }
+        Ok(())
     }
 
-    /// Like `values`, but pins the pages instead of copying. The values must be stored in `changes`. Errors: as
-    /// `value`.
+    /// The values of these puts, in the given order, on their pinned pages. The values must be stored in `changes`.
+    /// Errors: as `value`.
     pub(crate) fn on_pages(&self, revision_pairs: &[RevisionPair]) -> Result<Vec<PinnedValue<'_>>, Error> {
         let mut last = None;
         let mut reader = self.files.caching_reader();
@@ -42,6 +48,15 @@ impl DbReader {
             let version = self.fetched(self.read_version(&mut last, at)?, &mut reader)?;
             if version.row()?.value.len().is_some() { Ok(version) } else { Err(disagree(at)) }
         })
+    }
+
+    /// The values of these puts, in the given order.
+    #[cfg(test)]
+    pub(crate) fn values(&self, revision_pairs: &[RevisionPair]) -> Result<Vec<Bytes>, Error> {
+        let mut wanted = Vec::from_iter(revision_pairs.iter().copied().enumerate());
+        let mut values = std::collections::BTreeMap::new();
+        self.each_value(&mut wanted, |position, value| drop(values.insert(position, value)))?;
+        Ok(values.into_values().collect())
     }
 
     fn value_of(&self, version: &PinnedValue<'_>) -> Result<Bytes, Error> {

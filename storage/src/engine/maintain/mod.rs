@@ -361,6 +361,7 @@ pub(crate) fn flush_memtable(
 
     failpoint!(Flush, Err);
     let begun = shared.clock.monotonic();
+    shared.values.remove_replaced(&data);
     let report = db.flush_with(&data, garbage, values)?;
     let took = shared.clock.monotonic().saturating_sub(begun);
     shared.meters.flushed(data.changes.len(), report, took);

@@ -31,6 +31,7 @@ pub(super) fn flush_oldest(shared: &Shared, memtable: &Memtable) -> Result<(), E
     failpoint!(Flush, Err);
     let begun = shared.clock.monotonic();
     db.allocate_nothing_ahead();
+    shared.values.remove_replaced(flushed);
     let report = db.flush(flushed, Garbage::Leave)?;
     shared.meters.flushed(flushed.changes.len(), report, shared.clock.monotonic().saturating_sub(begun));
     drop(whole);

@@ -23,6 +23,7 @@ use crate::mvcc::read::Sources;
 /// The keys of a range at one revision, in key order; see [`Keyspace::scan`].
 ///
 /// It reads pages of about 1 MiB at most, and may block on the disk for each. It does not keep the keyspace open.
+/// A key or a small value shares up to 4 kB of memory with its neighbours, so copy it if you keep few of many.
 ///
 /// A scan outlives a compaction of its revision, unless puts lack space or no key is taken for 30 seconds. An error is
 /// its last item: `Compacted`, `Future`, `Stopped`, `Io` or `Corrupt`.
@@ -165,7 +166,7 @@ impl Scan {
         self.has_begun = true;
         if let Some(kv) = self.page(side).pop_front() {
             if let Ok(pin) = &self.pin {
-                pin.record_progress(self.keyspace.inner.shared.clock.monotonic());
+                pin.record_use();
             }
             return Poll::Ready(Some(Ok(kv)));
         }
@@ -197,7 +198,8 @@ impl Scan {
 
     fn read_page(&mut self, side: ScanSide) -> Result<Vec<KeyValue>, Error> {
         let sources = self.sources();
-        self.keyspace.while_open(|| self.unread.take_page(side, &sources?, RevisionPair::last_of(self.revision)))
+        let cache = &self.keyspace.inner.shared.values;
+        self.keyspace.while_open(|| self.unread.take_page(side, &sources?, cache, RevisionPair::last_of(self.revision)))
     }
 
     /// The current data, if it still has the scan's revision.

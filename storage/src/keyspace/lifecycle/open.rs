@@ -108,7 +108,7 @@ fn open_locked(
     let created = directory.fresh;
     let (wal, db) = if created {
         let wal = LocalWal::create(fs.clone(), &directory.wal(), id, options.segment_bytes)?;
-        let db = Db::create(fs, &directory.db(), options.cache_bytes)?;
+        let db = Db::create(fs, &directory.db(), options.page_cache_bytes())?;
         failpoint!(Creating, Err);
         directory.complete()?;
         (wal, db)
@@ -173,7 +173,7 @@ fn open_wal(directory: &Directory, fs: &Arc<dyn FileSystem>, segment_bytes: u64)
 
 /// Opens the database file. The file stays unchanged until the start is accepted, or until a commit.
 pub(crate) fn open_db(directory: &Directory, fs: &Arc<dyn FileSystem>, options: &Options) -> Result<Db, Error> {
-    directory.open_unchanged(fs, |fs| Db::open(&fs, &directory.db(), options.cache_bytes))
+    directory.open_unchanged(fs, |fs| Db::open(&fs, &directory.db(), options.page_cache_bytes()))
 }
 
 /// Opens a data directory whose WAL is elsewhere, shared or simulated.
@@ -188,7 +188,7 @@ pub(crate) fn open_with_wal(
     let (ballast, environment) = ballast(&directory, options, environment)?;
     let environment = &environment;
     let db = if directory.fresh {
-        let db = Db::create(&environment.fs, &directory.db(), options.cache_bytes)?;
+        let db = Db::create(&environment.fs, &directory.db(), options.page_cache_bytes())?;
         directory.complete()?;
         db
     } else {

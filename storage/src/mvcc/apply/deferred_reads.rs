@@ -92,10 +92,10 @@ impl DeferredReads {
                     *reply = reader.range(&request)?;
                 }
                 (ReplySlot::Put(prev_kv), ReadKind::Before(found)) => {
-                    *prev_kv = fetch_values(&self.sources.db, &found, permit)?.pop();
+                    *prev_kv = fetch_values(&self.sources.db, None, found.into_iter(), permit)?.pop();
                 }
                 (ReplySlot::DeleteRange(prev_kvs), ReadKind::Before(found)) => {
-                    *prev_kvs = fetch_values(&self.sources.db, &found, permit)?;
+                    *prev_kvs = fetch_values(&self.sources.db, None, found.into_iter(), permit)?;
                 }
                 _ => unreachable!("a deferred read matches the kind of its operation"),
             }

@@ -15,8 +15,8 @@ use crate::model::types::{Revision, RevisionPair};
 pub(crate) enum FoundVersion {
     /// In a memtable.
     Memtables(Arc<Change>),
-    /// In the database file. Boxed, so that long result lists are cheap to move.
-    Db(Box<StoredVersion>),
+    /// In the database file. If a scan has found it, its key and value share a few kB with their neighbours.
+    Db(StoredVersion),
 }
 
 /// A version in the database file, with its key and its revision pair.
@@ -29,7 +29,7 @@ pub(crate) struct StoredVersion {
 
 impl FoundVersion {
     pub(super) fn in_db(key: Bytes, at: RevisionPair, version: Version) -> FoundVersion {
-        FoundVersion::Db(Box::new(StoredVersion { key, at, version }))
+        FoundVersion::Db(StoredVersion { key, at, version })
     }
 
     pub(crate) fn key(&self) -> &Bytes {
@@ -49,14 +49,20 @@ impl FoundVersion {
     /// The estimated memory of this entry in a result list, in bytes. A change in a memtable is shared, and does not
     /// count.
     pub(crate) fn weight(&self) -> usize {
-        // The list grows by doubling.
-        let slot = 2 * std::mem::size_of::<FoundVersion>();
+        // The list grows by doubling, so on average a third of it is spare.
+        let slot = size_of::<FoundVersion>() * 3 / 2;
         match self {
             FoundVersion::Memtables(_) => slot,
-            FoundVersion::Db(found) => {
-                let value = self.value_in_memory().map_or(0, Bytes::len);
-                slot + std::mem::size_of::<StoredVersion>() + allocated(found.key.len()) + allocated(value)
-            }
+            FoundVersion::Db(found) => slot + found.key.len() + self.value_in_memory().map_or(0, Bytes::len),
+        }
+    }
+
+    /// Gives the key and a small value memory of their own, so that keeping few keys of a scan pins no neighbours.
+    pub(super) fn detach(&mut self) {
+        let FoundVersion::Db(found) = self else { return };
+        found.key = Bytes::copy_from_slice(&found.key);
+        if let Version::Put { value: IndexValue::Inline(value), .. } = &mut found.version {
+            *value = Bytes::copy_from_slice(value);
         }
     }
 
@@ -69,15 +75,29 @@ impl FoundVersion {
 
     /// The key with its version triple and lease, and an empty value.
     pub(crate) fn without_value(&self) -> KeyValue {
+        self.clone().into_key()
+    }
+
+    /// Like `without_value`.
+    pub(crate) fn into_key(self) -> KeyValue {
+        KeyValue { value: Bytes::new(), ..self.into_key_value() }
+    }
+
+    /// The key with its version triple and lease. The value is empty if it must be fetched from `changes`.
+    #[inline]
+    pub(super) fn into_key_value(self) -> KeyValue {
         let VersionNumbers { create, version, lease, .. } = self.numbers();
-        KeyValue {
-            key: self.key().clone(),
-            create_revision: create.0,
-            mod_revision: self.revision_pair().main.0,
-            version,
-            value: Bytes::new(),
-            lease,
-        }
+        let mod_revision = self.revision_pair().main.0;
+        let (key, value) = match self {
+            FoundVersion::Memtables(ref change) => {
+                (change.key.clone(), self.value_in_memory().cloned().unwrap_or_default())
+            }
+            FoundVersion::Db(found) => match found.version {
+                Version::Put { value: IndexValue::Inline(value), .. } => (found.key, value),
+                _ => (found.key, Bytes::new()),
+            },
+        };
+        KeyValue { key, create_revision: create.0, mod_revision, version, value, lease }
     }
 
     /// The numbers of a put; all zero for a tombstone.
@@ -136,9 +156,4 @@ pub(crate) struct VersionNumbers {
     pub(crate) version: i64,
     pub(crate) lease: i64,
     pub(crate) value_len: usize,
-}
-
-/// The size of an allocation of `bytes`, after the allocator's rounding.
-fn allocated(bytes: usize) -> usize {
-    bytes.next_multiple_of(16)
 }

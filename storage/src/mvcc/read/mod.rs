@@ -26,6 +26,7 @@
 //! |---|---|
 //! | `range.rs` | a range request; `sort.rs` orders its keys, and `count.rs` and `range_count.rs` count them |
 //! | `found_version.rs`, `values.rs` | a version that was found; its large value, which is fetched later |
+//! | `value_cache.rs` | the large values that a library reads repeatedly |
 //! | `changes.rs` | changes in revision order, for a watch |
 //! | `lease_keys.rs`, `times.rs` | the keys of a lease; the time of a revision |
 //! | `preread.rs` | versions that were looked up before `apply` needs them |
@@ -54,12 +55,17 @@ mod sort;
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 pub(crate) mod times;
+mod value_cache;
 mod values;
 
 pub(crate) use found_version::FoundVersion;
 pub(crate) use preread::PrereadVersions;
 pub(crate) use snapshot::StoredSizes;
+pub(crate) use value_cache::{CachedRead, ReadKind, ValueCache};
 pub(crate) use values::{KEY_VALUE_BYTES, fetch_values};
+
+/// A scan that finds so many keys is a long one, and sizes its list at once.
+const RESERVED_AFTER_KEYS: usize = 5;
 
 /// The sources of a read, newest first.
 #[derive(Clone, Debug)]
@@ -157,6 +163,9 @@ impl Sources {
                 return false;
             }
             visited += 1;
+            if visited == RESERVED_AFTER_KEYS {
+                found.reserve(limit.min(range::STEP));
+            }
 
             while let Some(change) = memtables.next_if(|change| change.key < key) {
                 found.push(FoundVersion::Memtables(change));

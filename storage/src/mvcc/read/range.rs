@@ -18,17 +18,14 @@ use crate::model::reply::RangeReply;
 use crate::model::request::{Content, Filters, Key, KeyRange, RangeEnd, RangeRequest, SortOrder};
 use crate::model::types::{Revision, RevisionPair};
 use crate::mvcc::read::range_count::RangeCounts;
-use crate::mvcc::read::sort::is_in_key_order;
-use crate::mvcc::read::{FoundVersion, KEY_VALUE_BYTES, Sources, fetch_values};
+use crate::mvcc::read::sort::{BestKeys, is_in_key_order};
+use crate::mvcc::read::{CachedRead, FoundVersion, KEY_VALUE_BYTES, Sources, fetch_values};
 
 /// The keys in one chunk of a scan: enough to amortise the seek, and few enough to bound the memory and the lock time.
 pub(super) const STEP: usize = 1000;
 
-/// The most keys that a result list preallocates.
-const PREALLOCATED_KEYS_MAX: usize = 1 << 16;
-
 /// The bytes that a scan collects between two checks of the permit.
-const PERMIT_CHECK_BYTES: usize = 64 << 10;
+pub(super) const PERMIT_CHECK_BYTES: usize = 64 << 10;
 
 /// Evaluates ranges at one revision.
 pub(crate) struct RangeReader<'a> {
@@ -49,7 +46,7 @@ pub(crate) struct RangeReader<'a> {
 impl RangeReader<'_> {
     /// Answers the request.
     pub(crate) fn range(&self, request: &RangeRequest) -> Result<RangeReply, Error> {
-        self.select(request)?.into_reply(self.permit)
+        self.select(request)?.into_reply(None, self.permit)
     }
 
     /// Selects the keys of the request. Fetches values only if the request sorts by value.
@@ -70,9 +67,8 @@ impl RangeReader<'_> {
 
         // One key beyond the limit shows whether there are more.
         let limit = usize::try_from(request.limit).unwrap_or(0);
-        let wanted = if limit > 0 && limit_comes_first(request) { limit.saturating_add(1) } else { usize::MAX };
-        let (found, count) = self.collect(request, wanted)?;
-        let mut found = self.sorted(found, request)?;
+        let kept = if limit > 0 { limit.saturating_add(1) } else { usize::MAX };
+        let (mut found, count) = self.collect(request, kept)?;
 
         selected.count = count;
         selected.more = truncate_to_limit(&mut found, limit);
@@ -80,36 +76,30 @@ impl RangeReader<'_> {
         Ok(selected)
     }
 
-    /// Scans the range in key order, and stops after `wanted` keys. Returns those that pass the filters, and the number
-    /// of keys in the whole range, which ignores the filters.
-    fn collect(&self, request: &RangeRequest, wanted: usize) -> Result<(Vec<FoundVersion>, i64), Error> {
+    /// The first `kept` keys in the request's order that pass the filters, and the number of keys in the whole range,
+    /// which ignores the filters.
+    fn collect(&self, request: &RangeRequest, kept: usize) -> Result<(Vec<FoundVersion>, i64), Error> {
         let range = &request.range;
-        // Preallocate if the count is known: a growing list is copied repeatedly.
-        let known = self.known.and_then(|known| usize::try_from(known).ok()).unwrap_or(0);
-        let mut found = Vec::with_capacity(wanted.min(known).min(PREALLOCATED_KEYS_MAX));
+        let wanted = if limit_comes_first(request) { kept } else { usize::MAX };
+        let is_filtered = request.filters != Filters::default();
+        let mut best = BestKeys::new(self, request, kept);
 
         let step = wanted.saturating_add(1).min(small!(STEP, 2));
         let mut visited = 0;
-        let mut bytes = 0;
-        self.visit_in_chunks(range, step, &mut |next| {
+        self.visit_in_chunks(range, step, &mut |mut next| {
             visited += 1;
-            if passes(&request.filters, &next) {
-                bytes += next.weight();
-                found.push(next);
-            }
-            if bytes >= PERMIT_CHECK_BYTES {
-                self.permit.go_on(std::mem::take(&mut bytes))?;
+            if !is_filtered {
+                best.push(next)?;
+            } else if passes(&request.filters, &next) {
+                next.detach();
+                best.push(next)?;
             }
             Ok(visited < wanted)
         })?;
-        self.permit.go_on(bytes)?;
 
         let taken = i64::try_from(visited).unwrap_or(i64::MAX);
-        if visited < wanted {
-            return Ok((found, taken));
-        }
-        let total = self.total(range, &found, taken)?;
-        Ok((found, total))
+        let count = if visited < wanted { taken } else { self.total(range, best.unsorted(), taken)? };
+        Ok((best.into_sorted()?, count))
     }
 
     /// Visits every key that exists in the range, in key order, and fetches no value. `visit` returns false to stop.
@@ -214,13 +204,17 @@ pub(crate) struct Selected {
 
 impl Selected {
     /// Builds the whole reply. Fetches the values in batches, and checks `permit` after each.
-    pub(crate) fn into_reply(self, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
+    pub(crate) fn into_reply(
+        self,
+        cache: Option<CachedRead<'_>>,
+        permit: &dyn ReadPermit,
+    ) -> Result<RangeReply, Error> {
         let Selected { revision, more, count, values, db, found, .. } = self;
         let kvs = match db {
-            Some(db) if values => fetch_values(&db, found.as_slice(), permit)?,
+            Some(db) if values => fetch_values(&db, cache, found, permit)?,
             _ => {
                 permit.go_on(found.len() * KEY_VALUE_BYTES)?;
-                found.as_slice().iter().map(FoundVersion::without_value).collect()
+                found.map(FoundVersion::into_key).collect()
             }
         };
         Ok(RangeReply { revision, more, count, kvs })

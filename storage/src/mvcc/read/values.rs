@@ -4,7 +4,7 @@ use crate::db::DbReader;
 use crate::model::error::Error;
 use crate::model::permit::ReadPermit;
 use crate::model::reply::KeyValue;
-use crate::model::types::RevisionPair;
+use crate::mvcc::read::value_cache::{CachedRead, WantedValue};
 use crate::mvcc::read::{FoundVersion, Sources};
 
 /// The most bytes of values, and the most keys, that are fetched between two checks of the permit. The limits are high,
@@ -18,11 +18,18 @@ pub(crate) const KEY_VALUE_BYTES: usize = std::mem::size_of::<KeyValue>() + 32;
 impl Sources {
     /// The key with its value, which is fetched if necessary.
     pub(crate) fn key_value(&self, found: &FoundVersion) -> Result<KeyValue, Error> {
-        let mut kv = found.without_value();
-        kv.value = match found.value_in_changes() {
-            Some(at) => self.db.value(at)?,
-            None => found.value_in_memory().cloned().unwrap_or_default(),
-        };
+        self.cached_key_value(found.clone(), None)
+    }
+
+    /// Like `key_value`, through `cache`.
+    pub(crate) fn cached_key_value(
+        &self,
+        found: FoundVersion,
+        cache: Option<CachedRead<'_>>,
+    ) -> Result<KeyValue, Error> {
+        let mut wanted = Vec::from_iter(found.value_in_changes().map(|at| (0, at)));
+        let mut kv = found.into_key_value();
+        fetch(&self.db, cache, std::slice::from_mut(&mut kv), &mut wanted)?;
         Ok(kv)
     }
 }
@@ -30,41 +37,55 @@ impl Sources {
 /// The keys of `found` with their values, in the same order. Fetches in batches, and checks `permit` after each.
 pub(crate) fn fetch_values(
     db: &DbReader,
-    found: &[FoundVersion],
+    cache: Option<CachedRead<'_>>,
+    mut found: impl ExactSizeIterator<Item = FoundVersion>,
     permit: &dyn ReadPermit,
 ) -> Result<Vec<KeyValue>, Error> {
     permit.go_on(found.len() * KEY_VALUE_BYTES)?;
 
     let mut kvs = Vec::with_capacity(found.len());
-    let mut rest = found;
-    while !rest.is_empty() {
+    let mut wanted = Vec::new();
+    while found.len() > 0 {
         let mut bytes = 0;
-        let fits = |found: &&FoundVersion| {
-            let fits = bytes < small!(FETCH_BYTES, 1);
-            if fits && found.value_in_changes().is_some() {
+        for found in found.by_ref().take(FETCH_KEYS) {
+            if let Some(at) = found.value_in_changes() {
+                wanted.push((kvs.len(), at));
                 bytes += found.numbers().value_len;
             }
-            fits
-        };
-        let (step, after) = rest.split_at(rest.iter().take(FETCH_KEYS).take_while(fits).count());
+            kvs.push(found.into_key_value());
+            if bytes >= small!(FETCH_BYTES, 1) {
+                break;
+            }
+        }
 
-        kvs.extend(fetched(db, step)?);
+        fetch(db, cache, &mut kvs, &mut wanted)?;
         permit.go_on(bytes)?;
-        rest = after;
     }
     Ok(kvs)
 }
 
-/// Fetches values from `changes` in revision order, and returns them in the order of `found`.
-fn fetched(db: &DbReader, found: &[FoundVersion]) -> Result<Vec<KeyValue>, Error> {
-    let in_history: Vec<RevisionPair> = found.iter().filter_map(FoundVersion::value_in_changes).collect();
-    let mut fetched = db.values(&in_history)?.into_iter();
-    let filled = found.iter().map(|found| {
-        let value = match found.value_in_changes() {
-            Some(_) => fetched.next(),
-            None => found.value_in_memory().cloned(),
-        };
-        KeyValue { value: value.unwrap_or_default(), ..found.without_value() }
-    });
-    Ok(filled.collect())
+/// Puts the `wanted` values into `kvs`, from the cache or else from `changes`, and empties `wanted`.
+fn fetch(
+    db: &DbReader,
+    cache: Option<CachedRead<'_>>,
+    kvs: &mut [KeyValue],
+    wanted: &mut Vec<WantedValue>,
+) -> Result<(), Error> {
+    if let Some(cache) = cache
+        && !wanted.is_empty()
+    {
+        cache.fill(kvs, wanted);
+    }
+    if wanted.is_empty() {
+        return Ok(());
+    }
+
+    db.each_value(wanted, |position, value| {
+        kvs.get_mut(position).expect("each wanted value has its key").value = value;
+    })?;
+    if let Some(cache) = cache {
+        cache.offer(kvs, wanted);
+    }
+    wanted.clear();
+    Ok(())
 }

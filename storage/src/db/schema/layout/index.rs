@@ -83,11 +83,17 @@ impl Indexed<'_> {
 
     /// An owned version, with a copy of an inline value.
     pub(crate) fn to_version(self) -> Version {
+        self.to_version_with(Bytes::copy_from_slice)
+    }
+
+    /// Like `to_version`, with the caller's way to copy.
+    #[inline]
+    pub(crate) fn to_version_with(self, copy: impl FnOnce(&[u8]) -> Bytes) -> Version {
         match self {
             Indexed::Tombstone => Version::Tombstone,
             Indexed::Put { create, version, lease, value } => {
                 let value = match value {
-                    Stored::Inline(value) => IndexValue::Inline(Bytes::copy_from_slice(value)),
+                    Stored::Inline(value) => IndexValue::Inline(copy(value)),
                     Stored::InChanges(len) => IndexValue::InChanges(len),
                 };
                 Version::Put { create, version, lease, value }

@@ -6,6 +6,8 @@
 //! as 0x00 0xFF, and the terminator 0x00 0x01. The terminator sorts below any byte that a longer user key could have
 //! there, so all rows of `a` precede those of `a\0` and `ab`.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 
 use super::names::Hex;
@@ -24,11 +26,15 @@ const CHUNK_KEY_BYTES: usize = PAIR_BYTES + 4;
 /// The escaped key and its terminator. All rows of this key in `index`, and no others, start with this prefix.
 pub(crate) fn key_prefix(key: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(key.len() + END.len() + PAIR_BYTES);
-    for &byte in key {
-        out.push(byte);
-        if byte == 0 {
-            out.push(0xFF);
+    if has_zero(key) {
+        for &byte in key {
+            out.push(byte);
+            if byte == 0 {
+                out.push(0xFF);
+            }
         }
+    } else {
+        out.extend_from_slice(key);
     }
     out.extend_from_slice(&END);
     out
@@ -46,12 +52,22 @@ pub(crate) fn after_key(prefix: &[u8]) -> Vec<u8> {
 pub(crate) fn index_key(prefix: &[u8], at: RevisionPair) -> Vec<u8> {
     let mut out = Vec::with_capacity(prefix.len() + PAIR_BYTES);
     out.extend_from_slice(prefix);
+    with_pair(out, at)
+}
+
+/// Like `index_key`, for a user key.
+pub(crate) fn index_key_of(key: &[u8], at: RevisionPair) -> Vec<u8> {
+    with_pair(key_prefix(key), at)
+}
+
+fn with_pair(mut out: Vec<u8>, at: RevisionPair) -> Vec<u8> {
     out.extend_from_slice(&(!at.main.0).to_be_bytes());
     out.extend_from_slice(&(!at.sub).to_be_bytes());
     out
 }
 
 /// Splits a row key of `index` into its prefix and the revision pair of the row's oldest version.
+#[inline]
 pub(crate) fn split_index_key(key: &[u8]) -> Result<(&[u8], RevisionPair), Error> {
     let corrupt = || Error::corrupt("index", format!("the row with the bytes {} has no revision", Hex(key)));
     let (prefix, pair) = key.split_last_chunk::<PAIR_BYTES>().ok_or_else(corrupt)?;
@@ -62,17 +78,29 @@ pub(crate) fn split_index_key(key: &[u8]) -> Result<(&[u8], RevisionPair), Error
 
 /// Decodes the user key from a prefix.
 pub(crate) fn unescape(prefix: &[u8]) -> Result<Bytes, Error> {
+    Ok(unescaped(prefix)?.into_owned().into())
+}
+
+/// Like `unescape`, and without a copy for most keys.
+#[inline]
+pub(crate) fn unescaped(prefix: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
     let corrupt = || Error::corrupt("index", format!("the key with the bytes {} is not escaped", Hex(prefix)));
     let mut rest = prefix.strip_suffix(&END).ok_or_else(corrupt)?;
-    if !rest.contains(&0) {
-        return Ok(Bytes::copy_from_slice(rest));
+    if !has_zero(rest) {
+        return Ok(Cow::Borrowed(rest));
     }
     let mut key = Vec::with_capacity(rest.len());
     while let Some((&byte, tail)) = rest.split_first() {
         key.push(byte);
         rest = if byte == 0 { tail.strip_prefix(&[0xFF]).ok_or_else(corrupt)? } else { tail };
     }
-    Ok(Bytes::from(key))
+    Ok(Cow::Owned(key))
+}
+
+/// Tests every byte, so that the compiler uses vector instructions.
+#[inline]
+fn has_zero(bytes: &[u8]) -> bool {
+    bytes.iter().fold(false, |found, byte| found | (*byte == 0))
 }
 
 /// The row key in `changes` of the version at `at`.

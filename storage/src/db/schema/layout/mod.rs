@@ -114,8 +114,8 @@ pub(crate) use index::{
     read_indexed, version_at, versions_of,
 };
 pub(crate) use key::{
-    PAIR_BYTES, after_key, change_key, chunk_key, index_key, is_chunk, key_prefix, read_change_key, read_revision_key,
-    split_index_key, unescape,
+    PAIR_BYTES, after_key, change_key, chunk_key, index_key, index_key_of, is_chunk, key_prefix, read_change_key,
+    read_revision_key, split_index_key, unescape, unescaped,
 };
 pub(crate) use names::{Quoted, row_name};
 
