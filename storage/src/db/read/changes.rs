@@ -1,7 +1,7 @@
 //! Reads changes from the database file in revision order, as a watch that starts in the past needs them.
 //!
 //! `changes` gives the order, the key and a large value. Each version is joined with its entry in `index`, which has
-//! the version triple, the lease and a small value.
+//! the version triple, the lease and a small value. `index` can also list where the changes of a few keys lie.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -9,14 +9,24 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use redb::ReadableTable;
 
+use super::scan::ScannedRows;
 use super::value_chunks::PinnedValue;
 use crate::db::DbReader;
 use crate::db::file::errors::InTable;
 use crate::db::schema::layout::{self, ChangeRow, ChangeValue, Indexed, Stored};
+use crate::db::schema::row_cursor::RowCursor;
 use crate::db::schema::tables::TableId;
 use crate::model::change::{Change, ChangeKind};
+use crate::model::change_selection::{Candidate, ChangeList, Choice};
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
+
+/// A seek costs about as much as visiting this many rows.
+const SEEK_ROWS: usize = 8;
+/// A read that skips a value of more bytes than this seeks past its chunks, and so leaves their pages alone.
+const SEEK_PAST_BYTES: u64 = 8 << 10;
+/// The most versions that are joined with `index` together. Each keeps its page in memory until then.
+const JOINED_VERSIONS_MAX: usize = 1024;
 
 impl DbReader {
     /// The changes from the revision `from` up to `upto`, in order. Stops after the revision in which their keys and
@@ -73,6 +83,117 @@ impl DbReader {
         Ok(changes)
     }
 
+    /// Offers the changes from `from` up to `upto` to `choose`, in order, and adds those that it loads to `loaded`.
+    /// Returns false if `choose` has stopped the read. Leaves out what `changes` does. Errors: `Io`, `Corrupt`.
+    pub(crate) fn select_changes(
+        &self,
+        from: RevisionPair,
+        upto: Revision,
+        choose: &mut dyn FnMut(Candidate<'_>) -> Choice,
+        loaded: &mut Vec<Arc<Change>>,
+    ) -> Result<bool, Error> {
+        let seek = |at| self.changes.lower_bound(Bound::Included(layout::change_key(at).as_slice()));
+        let mut rows = seek(from).in_table("history")?;
+        let mut reader = self.files.caching_reader();
+        let mut versions = Vec::new();
+        let mut is_stopped = false;
+
+        while !is_stopped && let Some((row_key, row)) = rows.peek_next().in_table("history")? {
+            visited!(1);
+            let at = layout::read_change_key(row_key.value()).map_err(|_| layout::belongs_nowhere(row_key.value()))?;
+            if at.main > upto {
+                break;
+            }
+            let verified = || layout::read_change_row(row_key.value(), row.value());
+            let ChangeRow { key, value } = layout::checked_change_row(row.value()).or_else(|_| verified())?;
+            let weight = weight(key.len(), value.len().unwrap_or(layout::INLINE_MAX_BYTES as u64));
+
+            let choice = choose(Candidate { at, key, is_tombstone: value == ChangeValue::Tombstone, weight });
+            if choice != Choice::Load {
+                // A corrupt key must not make a watch skip its event. Loading verifies the other rows.
+                verified()?;
+            }
+
+            match choice {
+                Choice::Stop => is_stopped = true,
+                Choice::Skip if value.len().is_some_and(|len| len > SEEK_PAST_BYTES) => {
+                    rows = seek(RevisionPair { sub: at.sub + 1, ..at }).in_table("history")?;
+                }
+                Choice::Skip => {
+                    rows.next().in_table("history")?;
+                    while rows.peek_next().in_table("history")?.is_some_and(|(key, _)| layout::is_chunk(key.value())) {
+                        rows.next().in_table("history")?;
+                    }
+                }
+                Choice::Load => {
+                    if let Some(version) = PinnedValue::next(&mut rows, |_| true)?
+                        && !self.is_compacted_delta(&version)?
+                    {
+                        versions.push(self.fetched(version, &mut reader)?);
+                    }
+                    if versions.len() == JOINED_VERSIONS_MAX {
+                        self.join_all(&std::mem::take(&mut versions), loaded)?;
+                    }
+                }
+            }
+        }
+
+        self.join_all(&versions, loaded)?;
+        Ok(!is_stopped)
+    }
+
+    /// Appends the changes of `versions` to `loaded`. Their entries in `index` are read in its order, so that keys
+    /// which lie close together share a descent.
+    fn join_all(&self, versions: &[PinnedValue<'_>], loaded: &mut Vec<Arc<Change>>) -> Result<(), Error> {
+        let mut by_key = Vec::with_capacity(versions.len());
+        for version in versions.iter().rev() {
+            by_key.push((version.row()?.key, version));
+        }
+        // The sort is stable, so a key's newest version comes first, as in `index`.
+        by_key.sort_by_key(|(key, _)| *key);
+
+        let first = loaded.len();
+        let mut rows = RowCursor::new(&self.index, "index");
+        let mut buffer = BytesMut::new();
+        for (key, version) in by_key {
+            if buffer.capacity() < 256 && versions.len() > 8 {
+                buffer = BytesMut::with_capacity(4096);
+            }
+            let start = layout::index_key_of(key, version.at);
+            rows.skip_to(&start)?;
+
+            let mut change = None;
+            if let Some((row_key, row)) = rows.peek()?
+                && layout::split_index_key(row_key.value())?.0 == layout::split_index_key(&start)?.0
+                && let (at, indexed) = layout::read_index_row(row_key.value(), row.value())?.newest(version.at)?
+                && at == version.at
+            {
+                change = Some(joined(version, indexed, &mut buffer)?);
+            }
+            // Otherwise the entry lies in `kept_index`, or is missing.
+            loaded.push(Arc::new(change.map_or_else(|| self.change(version), Ok)?));
+        }
+
+        loaded.split_at_mut(first).1.sort_by_cached_key(|change| change.at);
+        Ok(())
+    }
+
+    /// Adds the changes of the keys in [start, end) from `from` on to `list`, until that is abandoned. Errors: `Io`,
+    /// `Corrupt`.
+    pub(crate) fn list_changes(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        from: RevisionPair,
+        list: &mut ChangeList,
+    ) -> Result<(), Error> {
+        let start = layout::key_prefix(start);
+        let end = end.map(layout::key_prefix);
+        // No version in `kept_index` is above `moved_upto`.
+        let tables = if from.main <= self.meta.moved_upto { 2 } else { 1 };
+        self.index_tables().take(tables).try_for_each(|table| list_from(table, &start, end.as_deref(), from, list))
+    }
+
     /// The number of versions in the database file, including compacted ones not yet dropped.
     pub(crate) fn changes_stored(&self) -> u64 {
         self.meta.sums.of(TableId::Changes).rows
@@ -82,6 +203,69 @@ impl DbReader {
     pub(super) fn change(&self, stored: &PinnedValue<'_>) -> Result<Change, Error> {
         self.indexed(stored.row()?.key, stored.at, |version| joined(stored, version, &mut BytesMut::new()))
     }
+}
+
+/// `list_changes` for one partition of the index. `start` and `end` are escaped keys.
+fn list_from(
+    table: &ScannedRows,
+    start: &[u8],
+    end: Option<&[u8]>,
+    from: RevisionPair,
+    list: &mut ChangeList,
+) -> Result<(), Error> {
+    let seek = |start: &[u8]| table.lower_bound(Bound::Included(start)).in_table("index");
+    let mut rows = seek(start)?;
+    list.spend(SEEK_ROWS);
+
+    while !list.is_abandoned()
+        && let Some((row_key, row)) = rows.next().in_table("index")?
+        && end.is_none_or(|end| row_key.value() < end)
+    {
+        let (prefix, _) = layout::split_index_key(row_key.value())?;
+        let is_own = |other: &[u8]| other.starts_with(prefix);
+        if !rows.peek_next().in_table("index")?.is_some_and(|(next, _)| is_own(next.value())) {
+            list_row(row_key.value(), row.value(), from, list)?;
+            continue;
+        }
+
+        // A key's rows are sorted newest first. So begin at the row that contains `from`, and walk backwards: then a
+        // key with very many versions costs only those that fit into the list.
+        rows = seek(&layout::index_key(prefix, from))?;
+        if let Some((key, row)) = rows.peek_next().in_table("index")?
+            && is_own(key.value())
+        {
+            list_row(key.value(), row.value(), from, list)?;
+        }
+        while !list.is_abandoned()
+            && let Some((key, row)) = rows.prev().in_table("index")?
+            && is_own(key.value())
+            && layout::split_index_key(key.value())?.1.main <= list.upto
+        {
+            list_row(key.value(), row.value(), from, list)?;
+        }
+        rows = seek(&layout::after_key(prefix))?;
+        list.spend(2 * SEEK_ROWS);
+    }
+    Ok(())
+}
+
+/// Adds the versions in a row of `index` that are not below `from`.
+fn list_row(row_key: &[u8], row: &[u8], from: RevisionPair, list: &mut ChangeList) -> Result<(), Error> {
+    visited!(1);
+    list.spend(1);
+    for version in layout::read_index_row(row_key, row)? {
+        let (at, version) = version?;
+        if at < from {
+            break;
+        }
+        list.add(at, weight(row_key.len(), version.value_len()));
+    }
+    Ok(())
+}
+
+/// The weight of a change with a key and a value of these lengths.
+fn weight(key_len: usize, value_len: u64) -> usize {
+    Change::OVERHEAD + key_len + u32::try_from(value_len).unwrap_or(u32::MAX) as usize
 }
 
 /// Builds a change from a version's rows in `changes` and its entry in `index`. Key and value are copied into the spare

@@ -62,7 +62,7 @@ impl<'a> RevisionEvents<'a> {
         let mut events = Vec::with_capacity(group.changes.len());
         for number in &group.changes {
             if let (Some(change), Some(cache)) = (self.changes.get(*number), self.caches.get_mut(*number))
-                && spec.passes(change)
+                && spec.passes(change.is_tombstone())
             {
                 let must_read = spec.prev_kv && cache.with_previous.is_none();
                 if must_read && self.previous_bytes > REVISION_BYTES {

@@ -237,7 +237,7 @@ impl Hub {
     pub(crate) fn new(reached: Revision, queue_bytes: usize) -> Hub {
         let inner = HubInner {
             reached,
-            registry: WatcherRegistry::default(),
+            registry: WatcherRegistry::new(),
             streams: HashMap::new(),
             awaiting_progress: BTreeMap::new(),
             next_stream: 0,

@@ -1,21 +1,20 @@
 //! A revision whose events are too large for memory, and which a watch therefore reads in chunks.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::engine::shared::{Shared, View};
-use crate::engine::watch::catch_up::CatchUpReader;
 use crate::engine::watch::events::EventCache;
 use crate::engine::watch::mailbox::{Mailbox, Watch};
+use crate::engine::watch::readers::{CatchUpReader, Readers};
 use crate::engine::watch::{Event, STEP_BYTES, WatchStream};
 use crate::model::change::Change;
+use crate::model::change_selection::Choice;
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair, WatchId};
 
-/// Every change weighs more than this.
-const CHANGE_BYTES_MIN: usize = 256;
-/// The changes of one read. Few, because one previous version may fill a chunk.
-const READ_CHANGES_MAX: usize = 64;
+/// The size of one read. It is small, because one previous version may fill a chunk.
+const READ_BYTES: usize = 16 << 10;
 
 /// The events of one large revision for one watch; at least one. See [`WatchStream::catch_up_in_pieces`].
 #[derive(Debug)]
@@ -38,43 +37,40 @@ pub struct RevisionReader {
     last: RevisionPair,
 }
 
-/// The watches that have events at `revision`, in the order of their ids. Reads the changes in chunks.
-pub(super) fn find(
+/// Takes the watches that have events at `revision` out of the step. Returns that revision for each of them, in the
+/// order of their ids. Loads no value.
+pub(super) fn take_out(
     stream: &WatchStream,
     view: &View,
     revision: Revision,
-    readers: &HashMap<WatchId, CatchUpReader>,
+    readers: &mut Readers,
 ) -> Result<Vec<LargeRevision>, Error> {
-    let begin = |id: WatchId, watch: &CatchUpReader, first: RevisionPair| {
+    let begin = |watch: &CatchUpReader, first: RevisionPair| {
         let has_previous = watch.spec.prev_kv && view.compacted < revision;
         let needed = Revision(revision.0 - i64::from(has_previous));
         let shared = Arc::clone(&stream.shared);
         let start = RevisionReader { shared, watch: watch.clone(), needed, next: first, last: first };
-        LargeRevision { id, mailbox: Arc::clone(&stream.mailbox), events: 0, start }
+        LargeRevision { id: watch.id, mailbox: Arc::clone(&stream.mailbox), events: 0, start }
     };
 
-    let mut found = HashMap::new();
-    let mut from = RevisionPair { main: revision, sub: 0 };
-    loop {
-        let changes = view.sources.changes_cut(from, revision, STEP_BYTES, STEP_BYTES)?;
-        let Some(last) = changes.last() else { break };
-        from = after(last);
-        for change in &changes {
-            for (id, watch) in readers.iter().filter(|(_, watch)| watch.takes(change)) {
-                let large = found.entry(*id).or_insert_with(|| begin(*id, watch, change.at));
-                large.start.last = change.at;
-                large.events += 1;
-            }
-        }
-    }
+    let mut found = BTreeMap::new();
+    view.sources.select_changes(RevisionPair { main: revision, sub: 0 }, revision, &mut |change| {
+        readers.each_taking(change, |index, watch| {
+            let large = found.entry(index).or_insert_with(|| begin(watch, change.at));
+            large.start.last = change.at;
+            large.events += 1;
+        });
+        Choice::Skip
+    })?;
 
-    let mut found: Vec<LargeRevision> = found.into_values().collect();
-    found.sort_unstable_by_key(LargeRevision::id);
-    Ok(found)
+    for (index, reader) in readers.all.iter_mut().enumerate() {
+        reader.takes_part &= !found.contains_key(&index);
+    }
+    Ok(found.into_values().collect())
 }
 
-fn after(change: &Change) -> RevisionPair {
-    RevisionPair { sub: change.at.sub + 1, ..change.at }
+fn after(at: RevisionPair) -> RevisionPair {
+    RevisionPair { sub: at.sub + 1, ..at }
 }
 
 impl LargeRevision {
@@ -130,30 +126,41 @@ impl RevisionReader {
         let mut events = Vec::new();
         let mut bytes = 0;
         while bytes < STEP_BYTES && !self.is_done() {
-            for change in self.next_changes(&view)? {
+            let (changes, last_read) = self.next_changes(&view)?;
+            for change in changes {
                 if bytes >= STEP_BYTES {
-                    break;
+                    self.next = change.at;
+                    return Ok(events);
                 }
-                self.next = after(&change);
-                if self.watch.takes(&change) {
-                    let event = EventCache::default().event(&change, self.watch.spec.prev_kv, &view)?;
-                    bytes += change.weight() + event.previous_weight();
-                    events.push(event);
-                }
+                let event = EventCache::default().event(&change, self.watch.spec.prev_kv, &view)?;
+                bytes += change.weight() + event.previous_weight();
+                events.push(event);
             }
+            self.next = after(last_read);
         }
         Ok(events)
     }
 
-    /// At least one change, and none behind the watch's last.
-    fn next_changes(&self, view: &View) -> Result<Vec<Arc<Change>>, Error> {
-        let left = usize::try_from(self.last.sub - self.next.sub + 1).unwrap_or(usize::MAX);
-        let cut_bytes = left.min(READ_CHANGES_MAX) * CHANGE_BYTES_MIN;
-        let changes = view.sources.changes_cut(self.next, self.last.main, cut_bytes, cut_bytes)?;
-        if changes.is_empty() {
+    /// The watch's next changes, and the revision pair up to which they were read.
+    fn next_changes(&self, view: &View) -> Result<(Vec<Arc<Change>>, RevisionPair), Error> {
+        let mut bytes = 0;
+        let mut last_read = None;
+        let changes = view.sources.select_changes(self.next, self.last.main, &mut |change| {
+            if bytes >= READ_BYTES || change.at > self.last {
+                return Choice::Stop;
+            }
+            last_read = Some(change.at);
+            if !self.watch.spec.range.contains(change.key) || !self.watch.takes(change) {
+                return Choice::Skip;
+            }
+            bytes += change.weight;
+            Choice::Load
+        })?;
+
+        let Some(last_read) = last_read else {
             let reason = format!("revision {} ends before its change {}", self.last.main.0, self.last.sub);
             return Err(Error::corrupt("the stored changes", reason));
-        }
-        Ok(changes)
+        };
+        Ok((changes, last_read))
     }
 }

@@ -3,7 +3,7 @@
 //! The hub never waits for a client, and never drops an event. If an event does not fit into the queue, its watch
 //! becomes unsynced at that revision, and reads the event from the store later.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 
 use tokio::sync::Notify;
@@ -53,8 +53,8 @@ pub(super) struct MailboxInner {
     queue: VecDeque<WatchMessage>,
     queued_bytes: usize,
     next_id: i64,
-    /// The number of unsynced watches.
-    pub(super) behind: usize,
+    /// The unsynced watches.
+    pub(super) behind: BTreeSet<WatchId>,
     /// The number of watches created so far, which is the newest `serial`.
     created: u64,
     /// The number of catch-up steps so far.
@@ -90,7 +90,7 @@ impl Mailbox {
                 Delivery::Events(list) => list,
                 Delivery::Nothing => continue,
                 Delivery::TooLarge => {
-                    inner.behind += usize::from(watch.fall_behind(revision));
+                    watch.fall_behind(*id, revision, &mut inner.behind);
                     continue;
                 }
             };
@@ -98,7 +98,7 @@ impl Mailbox {
             // An empty queue accepts a message of any size.
             let is_full = !inner.queue.is_empty() && inner.queued_bytes + weight > self.limit_bytes;
             if is_full {
-                inner.behind += usize::from(watch.fall_behind(revision));
+                watch.fall_behind(*id, revision, &mut inner.behind);
                 continue;
             }
 
@@ -124,7 +124,7 @@ impl Mailbox {
         if let Some(watch) = inner.watches.get_mut(&id)
             && revision >= watch.next
         {
-            inner.behind += usize::from(watch.fall_behind(revision));
+            watch.fall_behind(id, revision, &mut inner.behind);
             self.notify();
             self.wake.notify_all();
         }
@@ -133,8 +133,8 @@ impl Mailbox {
     /// Makes every synced watch unsynced at `next`.
     pub(super) fn all_behind(&self, next: Revision) {
         let inner = &mut *self.lock();
-        for watch in inner.watches.values_mut() {
-            inner.behind += usize::from(watch.fall_behind(next));
+        for (id, watch) in &mut inner.watches {
+            watch.fall_behind(*id, next, &mut inner.behind);
         }
 
         self.notify();
@@ -184,7 +184,7 @@ impl Mailbox {
         Watches {
             streams: 1,
             watches: inner.watches.len() as u64,
-            behind: inner.behind as u64,
+            behind: inner.behind.len() as u64,
             events_queued: inner.queue.iter().map(WatchMessage::events).sum(),
         }
     }
@@ -253,7 +253,7 @@ impl Mailbox {
         let mut inner = self.lock();
         self.push(&mut inner, WatchMessage::Ended);
         inner.ended = true;
-        inner.behind = 0;
+        inner.behind.clear();
         inner.watches.values_mut().for_each(|watch| (watch.behind, watch.dead) = (false, true));
     }
 }
@@ -273,14 +273,13 @@ impl Watch {
         asked <= reached.0 && self.next <= reached.next()
     }
 
-    /// Makes a synced watch unsynced, to read stored changes from `next` on. Returns false if it was not synced.
-    fn fall_behind(&mut self, next: Revision) -> bool {
-        if self.behind || self.dead {
-            return false;
+    /// Makes a synced watch unsynced, to read stored changes from `next` on, and adds its id to `unsynced`.
+    fn fall_behind(&mut self, id: WatchId, next: Revision, unsynced: &mut BTreeSet<WatchId>) {
+        if self.is_synced() {
+            self.behind = true;
+            self.next = self.next.max(next);
+            unsynced.insert(id);
         }
-        self.behind = true;
-        self.next = self.next.max(next);
-        true
     }
 
     /// Records that an event was queued, so that the next `tick` sends no progress.
@@ -292,7 +291,9 @@ impl Watch {
 impl MailboxInner {
     /// Adds a watch that is to get the events from `next` on.
     pub(super) fn add(&mut self, id: WatchId, spec: WatchSpec, next: Revision, behind: bool) {
-        self.behind += usize::from(behind);
+        if behind {
+            self.behind.insert(id);
+        }
         self.created += 1;
         self.watches.insert(id, Watch { spec, next, behind, dead: false, active: false, serial: self.created });
     }
@@ -313,6 +314,6 @@ impl MailboxInner {
 
     /// True if the client has nothing to take, and nothing to catch up on.
     pub(super) fn is_idle(&self) -> bool {
-        self.queue.is_empty() && self.behind == 0
+        self.queue.is_empty() && self.behind.is_empty()
     }
 }

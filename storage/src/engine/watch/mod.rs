@@ -12,7 +12,8 @@
 //! | `stream.rs` | the calls of a client: create, cancel, take messages |
 //! | `hub.rs` | delivery to synced watches, and why no event is lost, repeated or reordered |
 //! | `mailbox.rs` | the watches and the bounded queue of one stream |
-//! | `catch_up.rs` | the reads of unsynced watches |
+//! | `catch_up.rs` | the steps of unsynced watches |
+//! | `readers.rs`, `search.rs` | the watches of such a step; finding their changes, by revision or by key |
 //! | `registry.rs`, `events.rs` | finding the watches of a key; making their events |
 //! | `small_step.rs` | the few events that a server's committer delivers itself, instead of the hub's thread |
 //! | `prev_kv.rs` | reading previous versions outside the hub's lock |
@@ -42,7 +43,9 @@ mod large_revision;
 mod mailbox;
 mod prev_kv;
 mod range_tree;
+mod readers;
 mod registry;
+mod search;
 mod small_step;
 mod stream;
 mod wake_list;
@@ -123,9 +126,9 @@ impl WatchSpec {
         }
     }
 
-    /// True unless `no_put` or `no_delete` filters the change out.
-    pub(crate) fn passes(&self, change: &Change) -> bool {
-        if change.is_tombstone() { !self.no_delete } else { !self.no_put }
+    /// True unless `no_put` or `no_delete` filters such a change out.
+    pub(crate) fn passes(&self, is_tombstone: bool) -> bool {
+        if is_tombstone { !self.no_delete } else { !self.no_put }
     }
 }
 

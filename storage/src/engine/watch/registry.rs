@@ -18,15 +18,19 @@ pub(super) struct Watcher {
     pub(super) prev_kv: bool,
 }
 
-/// All watches, by the key or range that they watch.
-#[derive(Debug, Default)]
-pub(super) struct WatcherRegistry {
-    by_key: HashMap<Bytes, WatcherSet<Watcher>>,
-    by_range: RangeTree<Watcher>,
+/// Watches, by the key or range that they watch.
+#[derive(Debug)]
+pub(super) struct WatcherRegistry<T = Watcher> {
+    by_key: HashMap<Bytes, WatcherSet<T>>,
+    by_range: RangeTree<T>,
 }
 
-impl WatcherRegistry {
-    pub(super) fn add(&mut self, range: &KeyRange, watcher: Watcher) {
+impl<T: Copy + Ord> WatcherRegistry<T> {
+    pub(super) fn new() -> WatcherRegistry<T> {
+        WatcherRegistry { by_key: HashMap::new(), by_range: RangeTree::default() }
+    }
+
+    pub(super) fn add(&mut self, range: &KeyRange, watcher: T) {
         match &range.end {
             RangeEnd::SingleKey => {
                 let watchers = self.by_key.entry(range.start.bytes().clone());
@@ -36,7 +40,7 @@ impl WatcherRegistry {
         }
     }
 
-    pub(super) fn remove(&mut self, range: &KeyRange, watcher: Watcher) {
+    pub(super) fn remove(&mut self, range: &KeyRange, watcher: T) {
         if range.end != RangeEnd::SingleKey {
             return self.by_range.remove(range, &watcher);
         }
@@ -53,7 +57,7 @@ impl WatcherRegistry {
     }
 
     /// Calls `visit` with the watches of the key, and of each range that contains it.
-    pub(super) fn matching<'a>(&'a self, key: &Bytes, visit: &mut dyn FnMut(&'a WatcherSet<Watcher>)) {
+    pub(super) fn matching<'a>(&'a self, key: &[u8], visit: &mut dyn FnMut(&'a WatcherSet<T>)) {
         self.by_key.get(key).into_iter().for_each(&mut *visit);
         self.by_range.stab(key, visit);
     }

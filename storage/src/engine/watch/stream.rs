@@ -3,11 +3,12 @@
 //! A client loops over three calls: `take` the queued messages; if there are none and `is_behind`, `catch_up`;
 //! otherwise wait until `changed`. `recv` is that loop.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use crate::engine::shared::Shared;
 use crate::engine::watch::hub::Hub;
 use crate::engine::watch::mailbox::{Mailbox, MailboxInner};
+use crate::engine::watch::readers::Readers;
 use crate::engine::watch::{StartAt, WatchMessage, WatchSpec};
 use crate::model::error::Error;
 use crate::model::types::{Revision, WatchId};
@@ -18,11 +19,18 @@ pub struct WatchStream {
     pub(crate) mailbox: Arc<Mailbox>,
     pub(super) hub: Arc<Hub>,
     pub(super) shared: Arc<Shared>,
+    /// The watches of the last catch-up step, if another must follow.
+    pub(super) last_readers: Mutex<Option<Readers>>,
 }
 
 impl WatchStream {
     pub(crate) fn open(hub: &Arc<Hub>, shared: &Arc<Shared>) -> WatchStream {
-        WatchStream { mailbox: hub.open_stream(), hub: hub.clone(), shared: shared.clone() }
+        WatchStream {
+            mailbox: hub.open_stream(),
+            hub: hub.clone(),
+            shared: shared.clone(),
+            last_readers: Mutex::default(),
+        }
     }
 
     /// Creates a watch. The stream answers with `Created` or `Refused`, in the order of the calls.
@@ -60,7 +68,7 @@ impl WatchStream {
         let mut inner = self.mailbox.lock();
         if let Some(watch) = inner.watches.remove(&id) {
             hub.registry.remove(&watch.spec.range, self.mailbox.watcher(id, &watch.spec));
-            inner.behind -= usize::from(watch.behind);
+            inner.behind.remove(&id);
             self.mailbox.push(&mut inner, WatchMessage::Canceled { id, revision });
         }
     }
@@ -90,7 +98,7 @@ impl WatchStream {
 
     /// True if a watch is unsynced. It gets no events until the caller runs `catch_up`.
     pub fn is_behind(&self) -> bool {
-        self.mailbox.lock().behind > 0
+        !self.mailbox.lock().behind.is_empty()
     }
 
     /// The revision up to which the client has taken all events; `None` if messages are queued, or a watch is behind.

@@ -1,0 +1,80 @@
+//! How a reader selects stored changes before their values are loaded: one by one, or from a list made by key.
+
+use std::collections::BTreeMap;
+
+use crate::model::change::Change;
+use crate::model::types::{Revision, RevisionPair};
+
+/// What is known of a change without its value.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Candidate<'a> {
+    pub(crate) at: RevisionPair,
+    pub(crate) key: &'a [u8],
+    pub(crate) is_tombstone: bool,
+    /// The change's weight, or slightly more.
+    pub(crate) weight: usize,
+}
+
+impl Candidate<'_> {
+    pub(crate) fn of(change: &Change) -> Candidate<'_> {
+        Candidate { at: change.at, key: &change.key, is_tombstone: change.is_tombstone(), weight: change.weight() }
+    }
+}
+
+/// What a read does with a candidate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Choice {
+    Load,
+    Skip,
+    /// The read ends before this change.
+    Stop,
+}
+
+/// The oldest changes of some keys. They arrive in any order, so a full list drops its newest revision to make room.
+#[derive(Debug)]
+pub(crate) struct ChangeList {
+    /// The list has every added change up to this revision, and none above it.
+    pub(crate) upto: Revision,
+    /// The weight of each change.
+    pub(crate) weights: BTreeMap<RevisionPair, usize>,
+    bytes: usize,
+    bytes_max: usize,
+    rows_left: usize,
+}
+
+impl ChangeList {
+    /// A list of changes that weigh at most `bytes_max`, or are one revision. Making it may cost `rows_max` rows.
+    pub(crate) fn new(upto: Revision, bytes_max: usize, rows_max: usize) -> ChangeList {
+        ChangeList { upto, weights: BTreeMap::new(), bytes: 0, bytes_max, rows_left: rows_max }
+    }
+
+    pub(crate) fn add(&mut self, at: RevisionPair, weight: usize) {
+        if at.main > self.upto {
+            return;
+        }
+        if self.weights.insert(at, weight).is_some() {
+            return self.spend(1);
+        }
+
+        self.bytes += weight;
+        while let Some(oldest) = self.weights.keys().next().map(|at| at.main)
+            && let Some(newest) = self.weights.last_entry()
+            && newest.key().main > oldest
+            && (self.bytes > self.bytes_max || newest.key().main > self.upto)
+        {
+            self.upto = Revision(newest.key().main.0 - 1);
+            self.bytes -= newest.remove();
+            self.spend(1);
+        }
+    }
+
+    /// Records work that costs as much as visiting so many rows.
+    pub(crate) fn spend(&mut self, rows: usize) {
+        self.rows_left = self.rows_left.saturating_sub(rows);
+    }
+
+    /// True if the list has cost too much. It may then lack changes, and must not be used.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.rows_left == 0
+    }
+}
