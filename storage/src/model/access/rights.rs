@@ -148,8 +148,8 @@ impl Rights<'_> {
         let Some(user) = self.limited else { return true };
         let mut from = start;
         loop {
-            let roles = user.roles.iter().filter_map(|name| self.access.role(name).ok());
-            match (roles.filter_map(|role| spans(role).reach(from)).max(), end) {
+            let mut roles = user.roles.iter().filter_map(|name| self.access.role(name).ok());
+            match (roles.find_map(|role| spans(role).reach(from)), end) {
                 (None, _) => return false,
                 (Some(SpanEnd::Open), _) | (Some(_), RangeEnd::SingleKey) => return true,
                 (Some(SpanEnd::Before(reach)), RangeEnd::Before(end)) if reach >= end => return true,
