@@ -15,7 +15,7 @@ use crate::engine::sequencer::Sequencer;
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::{DataVolume, DiskUse, Limits, WalKind};
 use crate::fs::{Ballast, ReadOnlyFs};
-use crate::keyspace::lifecycle::open::on_a_large_stack;
+use crate::keyspace::lifecycle::open::{check_wal, on_a_large_stack};
 use crate::keyspace::lifecycle::{replay, wal_end};
 use crate::keyspace::server::member;
 use crate::memtable::rows::Applied;
@@ -27,6 +27,10 @@ use crate::model::types::{Digest, MemberId, Position, Revision, RevisionPair};
 use crate::mvcc::apply::{State, raise};
 use crate::mvcc::read::Sources;
 use crate::wal::{Held, LocalWal, Wal, frames};
+
+const OF_ANOTHER_STORE: &str = "belongs to another store, or to a copy that has diverged; put this store's file back, or \
+                                restore a snapshot; to save that file's data alone, salvage a copy of the directory \
+                                without the WAL's folder";
 
 /// The result of a salvage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,7 +59,7 @@ pub struct SalvageReport {
 ///
 /// Memory: `cache_bytes`, and half of `memtable_bytes` for sorting. Disk: the new directory, and a copy of `index`.
 /// Errors: `Io`, also if `to` contains anything else, with nothing touched; `Corrupt` if nothing can be read;
-/// `NoSpace`.
+/// `WalMismatch` if the database file is another store's; `NoSpace`.
 pub fn salvage(from: &Path, to: &Path, options: &Options, environment: &Environment) -> Result<SalvageReport, Error> {
     run(from, to, options, environment, Revisions::Keep)
 }
@@ -118,9 +122,8 @@ impl SalvageWork<'_> {
     fn fill(&self, directory: &mut Directory) -> Result<SalvageReport, Error> {
         let Salvaged { db, mut lost, whole, hollow, swept } = self.db(directory)?;
         let members = (self.source.identity.member, directory.identity.member);
-        let flushed = db.reader()?.applied();
         let first_of_wal = lost.len();
-        let wal = self.wal(flushed, whole, &mut lost)?;
+        let wal = self.wal(&db, whole, &mut lost)?;
         let unread_frames = lost.len() - first_of_wal;
         let lack = self.lack_at_end(wal.as_ref())?;
         let (db, frames) = match wal {
@@ -223,8 +226,10 @@ impl SalvageWork<'_> {
     }
 
     /// Returns the WAL, limited to its usable frames, and adds the other frames to `lost`.
-    fn wal(&self, applied: Applied, whole: bool, lost: &mut Vec<Lost>) -> Result<Option<LocalWal>, Error> {
-        let Applied { position, digest, revision, .. } = applied;
+    fn wal(&self, db: &Db, whole: bool, lost: &mut Vec<Lost>) -> Result<Option<LocalWal>, Error> {
+        let Applied { position, digest, revision, .. } = db.reader()?.applied();
+        // Without `meta`, position and digest are made up.
+        let knows_position = lost.iter().all(|lost| lost.table != "meta");
         let revisions = Some(behind(revision));
         let mut lose = |what: String| lost.push(Lost { table: "log", keys: None, revisions, what });
         let (mut wal, stop) = match self.open_read_only(Held { position, digest }) {
@@ -235,8 +240,13 @@ impl SalvageWork<'_> {
             }
             Err(error) => return Err(error),
         };
+        if knows_position && is_of_another_store(db, whole, &mut wal)? {
+            let reason = format!("{} {OF_ANOTHER_STORE}", self.source.db().display());
+            return Err(Error::WalMismatch { position, reason });
+        }
         if wal.first() > position.next() || (wal.end() <= position && position > Position(0)) {
-            lose(format!("it goes from position {} to {}, base ends at {position}", wal.first(), wal.end()));
+            let doubt = "one of them may be an old copy, or another store's";
+            lose(format!("it goes from position {} to {}, base ends at {position}; {doubt}", wal.first(), wal.end()));
             return Ok(None);
         }
         let undecodable = on_a_large_stack(|| first_undecodable(&mut wal, position.next()))??;
@@ -296,6 +306,24 @@ impl SalvageWork<'_> {
         replay::flush_all(&shared, &state)?;
         Ok((shared.db(), frames))
     }
+}
+
+/// True if the WAL proves that the database file was built from other frames. The file has no id of its store. If it
+/// ends before the WAL begins, nothing tells it from an old copy.
+fn is_of_another_store(db: &Db, whole: bool, wal: &mut LocalWal) -> Result<bool, Error> {
+    let Applied { position, digest, .. } = db.reader()?.applied();
+    if wal.first() > position.next() {
+        return Ok(false);
+    }
+    if wal.end() > position {
+        return Ok(matches!(check_wal(wal, position, digest), Err(Error::WalMismatch { .. })));
+    }
+
+    // The file is ahead of the WAL. So it must have applied the first frame, and recorded its writer.
+    let start = wal.first();
+    let Some(Ok(first)) = frames(wal, start, start).next() else { return Ok(false) };
+    let Ok((frame, _)) = on_a_large_stack(|| commit::decode(&first))? else { return Ok(false) };
+    Ok(whole && !db.small_tables()?.writers.contains_key(&frame.header.member))
 }
 
 /// The range of all revisions above `revision`.

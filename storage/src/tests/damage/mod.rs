@@ -3,6 +3,7 @@
 use super::*;
 
 mod corruption;
+mod foreign_database;
 mod read_only_volume;
 pub(super) mod salvaging;
 mod salvaging_values;
