@@ -67,7 +67,6 @@ impl Meters {
 
     /// Records a flush.
     pub(crate) fn flushed(&self, changes: usize, report: FlushReport, took: Duration) {
-        self.commit.observe_duration(took);
         self.flush.observe_duration(took);
         self.changes_flushed.add(changes as u64);
         self.dropped_by_flush.add(report.versions_dropped);
@@ -75,7 +74,6 @@ impl Meters {
 
     /// Records a sweep step from `begun` to `now` (`wall_ms` on the wall clock). `upto` is the sweep's target.
     pub(crate) fn swept(&self, upto: Revision, report: SweepReport, begun: Duration, now: Duration, wall_ms: u64) {
-        self.commit.observe_duration(now.saturating_sub(begun));
         self.sweep_step.observe_duration(now.saturating_sub(begun));
         self.rows_swept.add(report.rows_visited);
         self.dropped_by_sweep.add(report.versions_dropped);

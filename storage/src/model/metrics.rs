@@ -66,70 +66,19 @@ pub struct Watches {
     pub events_queued: u64,
 }
 
-/// Counters since the keyspace was opened, without the replay of the WAL, and current values.
+/// The current values of a keyspace. Its counters are in `Meters`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Metrics {
-    /// Ranges read, those in transactions included.
-    pub ranges: u64,
-    /// Keys put.
-    pub puts: u64,
-    /// Bytes of keys and values put.
-    pub put_bytes: u64,
-    /// Requests to delete, regardless of the number of keys.
-    pub deletes: u64,
-    /// Transactions of more than one operation.
-    pub txns: u64,
-    /// Commands that could not be written to the WAL.
-    pub failed: u64,
-    /// Leases granted.
-    pub leases_granted: u64,
-    /// Leases that ended, revoked or expired.
-    pub leases_revoked: u64,
-    /// Keep-alives that found their lease.
-    pub leases_renewed: u64,
-    /// Leases that expired.
-    pub leases_expired: u64,
-    /// TTLs granted, in seconds.
-    pub lease_ttl: Distribution,
     /// Watches now.
     pub watches: Watches,
-    /// Events that streams of watches delivered.
-    pub events_delivered: u64,
     /// Commands that wait.
     pub queued_commands: u64,
     /// Bytes of commands that wait.
     pub queued_bytes: u64,
-    /// Writing a frame to the WAL, in seconds. Empty for a WAL that is not in the data directory, like the two after
-    /// it.
-    pub wal_write: Distribution,
-    /// Syncing the WAL after a frame, in seconds.
-    pub wal_sync: Distribution,
-    /// Bytes written to the WAL.
-    pub wal_bytes_written: u64,
-    /// Applying a frame, in seconds.
-    pub apply: Distribution,
-    /// Frames that took more than 100 ms to apply.
-    pub slow_applies: u64,
     /// The changes that the next flush will take.
     pub active_memtable: MemtableSize,
     /// The changes that are being flushed.
     pub frozen_memtable: MemtableSize,
-    /// Durable commits of the database file, in seconds.
-    pub commit: Distribution,
-    /// Flushes, in seconds.
-    pub flush: Distribution,
-    /// Changes written to the database file.
-    pub changes_flushed: u64,
-    /// Versions that flushes dropped because compaction had made them unreadable.
-    pub dropped_by_flush: u64,
-    /// Steps of the sweep, in seconds.
-    pub sweep_step: Distribution,
-    /// Sweeps that reached their end, rests included, in milliseconds.
-    pub sweep_run: Distribution,
-    /// Rows of the table `changes` that the sweep visited.
-    pub rows_swept: u64,
-    /// Versions that the sweep dropped.
-    pub dropped_by_sweep: u64,
     /// The last sweep that reached its end.
     pub last_sweep: Option<Sweep>,
     /// When a compaction took effect the last time, in milliseconds since 1970; 0 if none did.

@@ -30,7 +30,7 @@ fn the_holder_learns_that_its_lease_was_revoked_or_has_expired() {
     let machine = Machine::new();
     let keyspace = machine.open();
     let [revoked, paused] = [(); 2].map(|()| run(keyspace.renewing_lease(30)).unwrap());
-    eventually(|| keyspace.server().metrics().leases_renewed == 2);
+    eventually(|| keyspace.server().meters().leases_renewed.get() == 2);
 
     keyspace.lease_revoke(revoked.id()).wait().unwrap();
     machine.pass(&keyspace, 10);

@@ -39,9 +39,9 @@ struct MeterReading {
 
 impl MeterReading {
     fn of(keyspace: &Keyspace) -> MeterReading {
-        let metrics = keyspace.server().metrics();
-        let writes = metrics.puts + metrics.deletes;
-        MeterReading { taken: Instant::now(), reads: metrics.ranges, writes, syncs: metrics.wal_sync }
+        let meters = keyspace.server().meters();
+        let writes = meters.puts.get() + meters.deletes.get();
+        MeterReading { taken: Instant::now(), reads: meters.ranges.get(), writes, syncs: meters.wal.sync.read() }
     }
 
     fn sample_since(&self, before: &MeterReading, keyspace: &Keyspace) -> TrendSample {

@@ -1,7 +1,6 @@
 //! Builds metric families from numbers kept outside the registry.
 
 use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType};
-use storage::Distribution;
 
 /// Names and values of labels.
 pub(super) type Labels<'a> = &'a [(&'static str, &'a str)];
@@ -49,7 +48,8 @@ pub(super) fn gauges<'a, N: Number>(
 }
 
 /// A histogram.
-pub(super) fn histogram(name: &str, help: &str, distribution: &Distribution) -> MetricFamily {
+pub(super) fn histogram(name: &str, help: &str, observed: &storage::Histogram) -> MetricFamily {
+    let distribution = observed.read();
     let mut total = 0;
     let mut buckets = Vec::with_capacity(distribution.upper_bounds.len());
     for (bound, count) in distribution.upper_bounds.iter().zip(&distribution.counts) {
@@ -102,6 +102,12 @@ impl Number for u64 {
 impl Number for i64 {
     fn as_f64(&self) -> f64 {
         *self as f64
+    }
+}
+
+impl Number for &storage::Counter {
+    fn as_f64(&self) -> f64 {
+        self.get().as_f64()
     }
 }
 

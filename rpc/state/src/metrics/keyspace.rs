@@ -1,18 +1,18 @@
 //! The keyspace's metrics that etcd has too, under etcd's names.
 
 use prometheus::proto::MetricFamily;
-use storage::{AlarmKind, DataLimit, Keyspace, Metrics, Status};
+use storage::{AlarmKind, DataLimit, Keyspace, Meters, Metrics, Status};
 
 use super::family::{counter, gauge, gauges, histogram};
 
 /// The families under etcd's names.
-pub(super) fn families(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
+pub(super) fn families(status: &Status, stats: &Metrics, meters: &Meters) -> Vec<MetricFamily> {
     let alarms: Vec<(&str, String)> =
         status.alarms.iter().map(|alarm| (word(alarm.kind), hex(alarm.member.0))).collect();
     let alarms: Vec<_> = alarms.iter().map(|(kind, member)| [("alarm_type", *kind), ("server_id", member)]).collect();
-    let mut families = requests(stats);
-    families.extend(leases_and_watches(stats));
-    families.extend(disk(status, stats));
+    let mut families = requests(stats, meters);
+    families.extend(leases_and_watches(stats, meters));
+    families.extend(disk(status, stats, meters));
     families.push(gauges(
         "etcd_debugging_server_alarms",
         "Alarms that are raised.",
@@ -57,39 +57,38 @@ pub(super) fn hex(id: u64) -> String {
     format!("{id:x}")
 }
 
-fn requests(stats: &Metrics) -> Vec<MetricFamily> {
+fn requests(stats: &Metrics, meters: &Meters) -> Vec<MetricFamily> {
     vec![
-        counter("etcd_mvcc_range_total", "Ranges read, those of transactions included.", stats.ranges),
-        counter("etcd_mvcc_put_total", "Keys put.", stats.puts),
-        counter("etcd_mvcc_delete_total", "Deletions asked for, whatever number of keys each met.", stats.deletes),
-        counter("etcd_mvcc_txn_total", "Transactions of more than one operation.", stats.txns),
-        gauge("etcd_debugging_mvcc_total_put_size_in_bytes", "Bytes of keys and values put.", stats.put_bytes),
+        counter("etcd_mvcc_range_total", "Ranges read, those of transactions included.", &meters.ranges),
+        counter("etcd_mvcc_put_total", "Keys put.", &meters.puts),
+        counter("etcd_mvcc_delete_total", "Deletions asked for, whatever number of keys each met.", &meters.deletes),
+        counter("etcd_mvcc_txn_total", "Transactions of more than one operation.", &meters.txns),
+        gauge("etcd_debugging_mvcc_total_put_size_in_bytes", "Bytes of keys and values put.", &meters.put_bytes),
         gauge("etcd_server_proposals_pending", "Commands that wait for the log.", stats.queued_commands),
-        counter("etcd_server_proposals_failed_total", "Commands that could not be brought into the log.", stats.failed),
-        counter("etcd_server_slow_apply_total", "Frames that took more than 100 ms to apply.", stats.slow_applies),
+        counter("etcd_server_slow_apply_total", "Frames that took more than 100 ms to apply.", &meters.slow_applies),
     ]
 }
 
-fn leases_and_watches(stats: &Metrics) -> Vec<MetricFamily> {
+fn leases_and_watches(stats: &Metrics, meters: &Meters) -> Vec<MetricFamily> {
     let watches = &stats.watches;
     vec![
-        counter("etcd_debugging_lease_granted_total", "Leases granted.", stats.leases_granted),
-        counter("etcd_debugging_lease_revoked_total", "Leases that ended, revoked or expired.", stats.leases_revoked),
-        counter("etcd_debugging_lease_renewed_total", "Keep-alives that found their lease.", stats.leases_renewed),
-        counter("etcd_debugging_server_lease_expired_total", "Leases that expired.", stats.leases_expired),
-        histogram("etcd_debugging_lease_ttl_total", "TTLs of leases granted, in seconds.", &stats.lease_ttl),
+        counter("etcd_debugging_lease_granted_total", "Leases granted.", &meters.leases_granted),
+        counter("etcd_debugging_lease_revoked_total", "Leases that ended, revoked or expired.", &meters.leases_revoked),
+        counter("etcd_debugging_lease_renewed_total", "Keep-alives that found their lease.", &meters.leases_renewed),
+        counter("etcd_debugging_server_lease_expired_total", "Leases that expired.", &meters.leases_expired),
+        histogram("etcd_debugging_lease_ttl_total", "TTLs of leases granted, in seconds.", &meters.lease_ttl),
         gauge("etcd_debugging_mvcc_watch_stream_total", "Streams of watches.", watches.streams),
         gauge("etcd_debugging_mvcc_watcher_total", "Watches.", watches.watches),
         gauge("etcd_debugging_mvcc_slow_watcher_total", "Watches that read what is stored.", watches.behind),
         gauge("etcd_debugging_mvcc_pending_events_total", "Events that wait to be sent.", watches.events_queued),
-        counter("etcd_debugging_mvcc_events_total", "Events sent.", stats.events_delivered),
+        counter("etcd_debugging_mvcc_events_total", "Events sent.", &meters.events_taken),
     ]
 }
 
-fn disk(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
+fn disk(status: &Status, stats: &Metrics, meters: &Meters) -> Vec<MetricFamily> {
     let compacted = status.compacted.0.max(0);
     let applied = status.applied.0;
-    let dropped = stats.dropped_by_flush + stats.dropped_by_sweep;
+    let dropped = meters.dropped_by_flush.get() + meters.dropped_by_sweep.get();
     vec![
         gauge("etcd_server_proposals_committed_total", "Frames in the log, since the first start.", applied),
         gauge("etcd_server_proposals_applied_total", "Frames applied, since the first start.", applied),
@@ -105,14 +104,14 @@ fn disk(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
             "Pages in use, and about what changes on their way there will take.",
             status.used_bytes,
         ),
-        histogram("etcd_disk_wal_fsync_duration_seconds", "Syncing the log.", &stats.wal_sync),
-        histogram("etcd_disk_wal_write_duration_seconds", "Writing to the log.", &stats.wal_write),
-        gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the log.", stats.wal_bytes_written),
+        histogram("etcd_disk_wal_fsync_duration_seconds", "Syncing the log.", &meters.wal.sync),
+        histogram("etcd_disk_wal_write_duration_seconds", "Writing to the log.", &meters.wal.write),
+        gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the log.", &meters.wal.bytes),
         // Flushes are long on purpose and delay no request, so they must not trigger etcd's rule for slow commits.
         histogram(
             "etcd_disk_backend_commit_duration_seconds",
             "Commits that requests wait for: syncs of the log.",
-            &stats.wal_sync,
+            &meters.wal.sync,
         ),
         counter("etcd_debugging_mvcc_db_compaction_keys_total", "Versions that compaction dropped.", dropped),
         gauge(
@@ -123,7 +122,7 @@ fn disk(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
         histogram(
             "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
             "Sweeping away what a compaction made unreadable, rests included.",
-            &stats.sweep_run,
+            &meters.sweep_run,
         ),
     ]
 }

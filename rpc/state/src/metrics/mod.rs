@@ -115,8 +115,8 @@ impl Metrics {
         backup: &SharedBackupState,
     ) -> String {
         let status = keyspace.status();
-        let mut stats = keyspace.server().metrics();
-        stats.failed += self.peers.timed_out_writes();
+        let stats = keyspace.server().metrics();
+        let meters = keyspace.server().meters();
         self.peers.set_applied(status.applied.0);
         let mut families = self.registry.gather();
         let limit = data_limit(keyspace, quota_bytes);
@@ -131,10 +131,13 @@ impl Metrics {
             "1 while the database file is being rewritten, or waits to be.",
             self.maintenance.is_defragmenting(),
         ));
-        families.extend(keyspace::families(&status, &stats));
+        let failed = meters.failed.get() + self.peers.timed_out_writes();
+        let help = "Commands that could not be brought into the log.";
+        families.push(family::counter("etcd_server_proposals_failed_total", help, failed));
+        families.extend(keyspace::families(&status, &stats, meters));
         families.extend(self.keys.family());
         families.extend(self.conflicts.families());
-        families.extend(sternpost::families(&status, &stats));
+        families.extend(sternpost::families(&status, &stats, meters));
         families.push(sternpost::data_limit(limit));
         families.extend(sternpost::flush_waits(keyspace));
         families.extend(sternpost::kept_history(keyspace));

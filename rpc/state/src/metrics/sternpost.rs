@@ -3,16 +3,16 @@
 use compaction::Progress;
 use prometheus::proto::MetricFamily;
 use rpc_net::memory::{Memory, MemoryBudget};
-use storage::{DataLimit, KeyRange, Keyspace, Metrics, Revision, Status};
+use storage::{DataLimit, KeyRange, Keyspace, Meters, Metrics, Revision, Status};
 
 use super::built_in_types;
 use super::family::{Labels, counter, counters, gauge, gauges, histogram};
 
 /// The families under our own name.
-pub(super) fn families(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
-    let mut families = memory(stats);
-    families.extend(base(status, stats));
-    families.extend(sweep(status, stats));
+pub(super) fn families(status: &Status, stats: &Metrics, meters: &Meters) -> Vec<MetricFamily> {
+    let mut families = memory(stats, meters);
+    families.extend(base(status, meters));
+    families.extend(sweep(status, stats, meters));
     families.extend(written(stats));
     families
 }
@@ -82,7 +82,7 @@ pub(super) fn flush_waits(keyspace: &Keyspace) -> [MetricFamily; 2] {
     ]
 }
 
-fn memory(stats: &Metrics) -> Vec<MetricFamily> {
+fn memory(stats: &Metrics, meters: &Meters) -> Vec<MetricFamily> {
     let parts = [("active", stats.active_memtable), ("flushing", stats.frozen_memtable)];
     let labels = parts.map(|(part, _)| [("part", part)]);
     let of = |number: fn(storage::MemtableSize) -> u64| {
@@ -97,11 +97,11 @@ fn memory(stats: &Metrics) -> Vec<MetricFamily> {
         gauges("sternpost_recent_changes", "Changes that are not yet in the database file.", of(|part| part.changes)),
         gauge("sternpost_queue_commands", "Commands that wait for the log.", stats.queued_commands),
         gauge("sternpost_queue_bytes", "Bytes of commands that wait for the log.", stats.queued_bytes),
-        histogram("sternpost_frame_apply_duration_seconds", "Applying a frame of the log.", &stats.apply),
+        histogram("sternpost_frame_apply_duration_seconds", "Applying a frame of the log.", &meters.apply),
     ]
 }
 
-fn base(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
+fn base(status: &Status, meters: &Meters) -> Vec<MetricFamily> {
     let log_bytes = status.size_bytes.saturating_sub(status.db_bytes);
     vec![
         gauge("sternpost_base_bytes", "Disk that the database file takes.", status.db_bytes),
@@ -111,27 +111,27 @@ fn base(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
             status.db_bytes_if_rewritten,
         ),
         gauge("sternpost_log_bytes", "Disk that the log takes.", log_bytes),
-        histogram("sternpost_flush_duration_seconds", "Bringing changes to the database file.", &stats.flush),
-        counter("sternpost_flush_changes_total", "Changes brought to the database file.", stats.changes_flushed),
+        histogram("sternpost_flush_duration_seconds", "Bringing changes to the database file.", &meters.flush),
+        counter("sternpost_flush_changes_total", "Changes brought to the database file.", &meters.changes_flushed),
         counter(
             "sternpost_flush_versions_dropped_total",
             "Unreadable versions that flushes dropped on the way.",
-            stats.dropped_by_flush,
+            &meters.dropped_by_flush,
         ),
     ]
 }
 
-fn sweep(status: &Status, stats: &Metrics) -> Vec<MetricFamily> {
+fn sweep(status: &Status, stats: &Metrics, meters: &Meters) -> Vec<MetricFamily> {
     let last = stats.last_sweep;
     let ended = last.map_or(0.0, |last| last.ended_ms as f64 / 1000.0);
     let took = last.map_or(0.0, |last| last.took.as_secs_f64());
     vec![
-        histogram("sternpost_sweep_step_duration_seconds", "Steps of the sweep.", &stats.sweep_step),
-        counter("sternpost_sweep_rows_total", "Rows of history that the sweep visited.", stats.rows_swept),
+        histogram("sternpost_sweep_step_duration_seconds", "Steps of the sweep.", &meters.sweep_step),
+        counter("sternpost_sweep_rows_total", "Rows of history that the sweep visited.", &meters.rows_swept),
         counter(
             "sternpost_sweep_versions_dropped_total",
             "Unreadable versions that the sweep dropped.",
-            stats.dropped_by_sweep,
+            &meters.dropped_by_sweep,
         ),
         gauge("sternpost_sweep_revision", "What was written up to here was visited by the sweep.", status.swept.0),
         gauge("sternpost_sweep_last_run_timestamp_seconds", "When a sweep last ended; 0: not since the start.", ended),

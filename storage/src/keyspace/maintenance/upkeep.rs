@@ -8,8 +8,10 @@ use crate::engine::space::DiskCondition;
 use crate::keyspace::Keyspace;
 use crate::keyspace::handles::{MaintenanceHandle, ServerHandle};
 use crate::keyspace::pending::Pending;
+use crate::locks::lock;
 use crate::memtable::Memtable;
 use crate::model::error::Error;
+use crate::model::meters::Meters;
 use crate::model::metrics::{MemtableSize, Metrics};
 use crate::model::reply::{DataLimit, ScrubStep};
 
@@ -69,8 +71,13 @@ impl MaintenanceHandle<'_> {
     }
 }
 
-impl ServerHandle<'_> {
-    /// The metrics. Looks at every stream of watches.
+impl<'a> ServerHandle<'a> {
+    /// The counters and histograms, which keep counting.
+    pub fn meters(self) -> &'a Meters {
+        &self.0.inner.shared.meters
+    }
+
+    /// The current sizes and last events, for a page of metrics.
     pub fn metrics(self) -> Metrics {
         let shared = &self.0.inner.shared;
         let meters = &self.0.inner.shared.meters;
@@ -81,37 +88,12 @@ impl ServerHandle<'_> {
             (head.sources.active.clone(), head.sources.frozen.clone())
         };
         Metrics {
-            ranges: meters.ranges.get(),
-            puts: meters.puts.get(),
-            put_bytes: meters.put_bytes.get(),
-            deletes: meters.deletes.get(),
-            txns: meters.txns.get(),
-            failed: meters.failed.get(),
-            leases_granted: meters.leases_granted.get(),
-            leases_revoked: meters.leases_revoked.get(),
-            leases_renewed: meters.leases_renewed.get(),
-            leases_expired: meters.leases_expired.get(),
-            lease_ttl: meters.lease_ttl.read(),
             watches: self.0.inner.hub.watches(),
-            events_delivered: meters.events_taken.get(),
             queued_commands,
             queued_bytes,
-            wal_write: meters.wal.write.read(),
-            wal_sync: meters.wal.sync.read(),
-            wal_bytes_written: meters.wal.bytes.get(),
-            apply: meters.apply.read(),
-            slow_applies: meters.slow_applies.get(),
             active_memtable: memtable(&active),
             frozen_memtable: frozen.as_deref().map(memtable).unwrap_or_default(),
-            commit: meters.commit.read(),
-            flush: meters.flush.read(),
-            changes_flushed: meters.changes_flushed.get(),
-            dropped_by_flush: meters.dropped_by_flush.get(),
-            sweep_step: meters.sweep_step.read(),
-            sweep_run: meters.sweep_run.read(),
-            rows_swept: meters.rows_swept.get(),
-            dropped_by_sweep: meters.dropped_by_sweep.get(),
-            last_sweep: meters.last_sweep(),
+            last_sweep: lock(&meters.sweeping).last,
             compacted_at_ms: meters.compacted_at_ms.load(Ordering::Relaxed),
             written,
             written_elsewhere,

@@ -6,7 +6,7 @@ use crate::model::metrics::Distribution;
 
 /// Counts integer observations in buckets. Each bucket's bound is twice the previous one.
 #[derive(Debug)]
-pub(crate) struct Histogram {
+pub struct Histogram {
     /// The upper bound of the first bucket, inclusive.
     first: u64,
     /// Observed units per reported unit.
@@ -42,7 +42,8 @@ impl Histogram {
         self.observe(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    pub(crate) fn read(&self) -> Distribution {
+    /// The observations so far.
+    pub fn read(&self) -> Distribution {
         let bound =
             |step: usize| (self.first as f64) * 2_f64.powi(i32::try_from(step).unwrap_or(i32::MAX)) / self.scale;
         Distribution {

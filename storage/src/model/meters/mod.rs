@@ -1,4 +1,4 @@
-//! The counters and histograms of a keyspace. The working threads update them, and `metrics` reads them.
+//! The counters and histograms of a keyspace. The working threads update them, and a server reads them.
 
 mod histogram;
 mod traffic;
@@ -7,59 +7,76 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::locks::lock;
 use crate::model::metrics::Sweep;
 
-pub(crate) use histogram::Histogram;
+pub use histogram::Histogram;
 pub(crate) use traffic::Traffic;
 
 /// A number that only grows.
 #[derive(Debug, Default)]
-pub(crate) struct Counter(AtomicU64);
+pub struct Counter(AtomicU64);
 
 impl Counter {
     pub(crate) fn add(&self, more: u64) {
         self.0.fetch_add(more, Ordering::Relaxed);
     }
 
-    pub(crate) fn get(&self) -> u64 {
+    /// The sum so far.
+    pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// Everything that is counted.
+/// What a keyspace has counted since it was opened, without the replay of the WAL.
 #[derive(Debug)]
-pub(crate) struct Meters {
-    pub(crate) ranges: Counter,
-    pub(crate) puts: Counter,
-    pub(crate) put_bytes: Counter,
-    pub(crate) deletes: Counter,
+pub struct Meters {
+    /// Ranges read, those in transactions included.
+    pub ranges: Counter,
+    /// Keys put.
+    pub puts: Counter,
+    /// Bytes of keys and values put.
+    pub put_bytes: Counter,
+    /// Requests to delete, regardless of the number of keys.
+    pub deletes: Counter,
     /// Transactions of more than one operation.
-    pub(crate) txns: Counter,
+    pub txns: Counter,
     /// Commands that were taken from the queue and did not get into the WAL.
-    pub(crate) failed: Counter,
-    pub(crate) leases_granted: Counter,
-    pub(crate) leases_revoked: Counter,
-    pub(crate) leases_renewed: Counter,
-    pub(crate) leases_expired: Counter,
-    pub(crate) lease_ttl: Histogram,
-    pub(crate) events_taken: Counter,
-    pub(crate) wal: Arc<WalMeters>,
-    /// Applying a frame.
-    pub(crate) apply: Histogram,
-    pub(crate) slow_applies: Counter,
-    /// Every durable commit of the database file.
-    pub(crate) commit: Histogram,
-    pub(crate) flush: Histogram,
+    pub failed: Counter,
+    /// Leases granted.
+    pub leases_granted: Counter,
+    /// Leases that ended, revoked or expired.
+    pub leases_revoked: Counter,
+    /// Keep-alives that found their lease.
+    pub leases_renewed: Counter,
+    /// Leases that expired.
+    pub leases_expired: Counter,
+    /// TTLs granted, in seconds.
+    pub lease_ttl: Histogram,
+    /// Events that streams of watches delivered.
+    pub events_taken: Counter,
+    /// Empty for a WAL that is not in the data directory.
+    pub wal: Arc<WalMeters>,
+    /// Applying a frame, in seconds.
+    pub apply: Histogram,
+    /// Frames that took more than 100 ms to apply.
+    pub slow_applies: Counter,
+    /// Flushes, in seconds.
+    pub flush: Histogram,
     /// The times that writes stopped for a flush, and their length so far.
     pub(crate) flush_waits: Counter,
     pub(crate) flush_wait_micros: Counter,
-    pub(crate) changes_flushed: Counter,
-    pub(crate) dropped_by_flush: Counter,
-    pub(crate) sweep_step: Histogram,
-    pub(crate) sweep_run: Histogram,
-    pub(crate) rows_swept: Counter,
-    pub(crate) dropped_by_sweep: Counter,
+    /// Changes written to the database file.
+    pub changes_flushed: Counter,
+    /// Versions that flushes dropped because compaction had made them unreadable.
+    pub dropped_by_flush: Counter,
+    /// Steps of the sweep, in seconds.
+    pub sweep_step: Histogram,
+    /// Sweeps that reached their end, rests included, in milliseconds.
+    pub sweep_run: Histogram,
+    /// Rows of the table `changes` that the sweep visited.
+    pub rows_swept: Counter,
+    /// Versions that the sweep dropped.
+    pub dropped_by_sweep: Counter,
     /// Wall-clock milliseconds of the last compaction; 0 if there was none.
     pub(crate) compacted_at_ms: AtomicU64,
     pub(crate) traffic: Traffic,
@@ -68,10 +85,13 @@ pub(crate) struct Meters {
 
 /// The meters of the WAL.
 #[derive(Debug)]
-pub(crate) struct WalMeters {
-    pub(crate) write: Histogram,
-    pub(crate) sync: Histogram,
-    pub(crate) bytes: Counter,
+pub struct WalMeters {
+    /// Writing a frame, in seconds.
+    pub write: Histogram,
+    /// Syncing after a frame, in seconds.
+    pub sync: Histogram,
+    /// Bytes written.
+    pub bytes: Counter,
 }
 
 /// The sweep that is under way, if one is, and the last one that ended.
@@ -105,7 +125,6 @@ impl Default for Meters {
             wal: Arc::default(),
             apply: Histogram::of_seconds(100_000, 20),
             slow_applies: Counter::default(),
-            commit: disk(),
             flush: disk(),
             flush_waits: Counter::default(),
             flush_wait_micros: Counter::default(),
@@ -126,12 +145,5 @@ impl Default for Meters {
 impl Default for WalMeters {
     fn default() -> WalMeters {
         WalMeters { write: disk(), sync: disk(), bytes: Counter::default() }
-    }
-}
-
-impl Meters {
-    /// The last sweep that reached its end.
-    pub(crate) fn last_sweep(&self) -> Option<Sweep> {
-        lock(&self.sweeping).last
     }
 }

@@ -16,16 +16,24 @@ fn work_is_counted_when_it_is_done_and_not_when_it_is_replayed() {
     let read = Txn { success: vec![Op::Range(RangeRequest::new(all)); 2], ..Txn::default() };
     keyspace.server().read_txn(&read).unwrap();
     let told = keyspace.server().metrics();
-    assert_eq!((told.puts, told.put_bytes, told.deletes, told.ranges, told.txns), (3, 27, 1, 2, 1));
+    let meters = keyspace.server().meters();
+    assert_eq!(
+        (meters.puts.get(), meters.put_bytes.get(), meters.deletes.get(), meters.ranges.get(), meters.txns.get()),
+        (3, 27, 1, 2, 1)
+    );
     assert_eq!(told.written, [("/a/b/".to_owned(), Written { changes: 4, bytes: 33 })]);
-    assert_eq!((told.apply.total(), told.wal_sync.total(), told.failed), (5, 5, 0));
-    assert!(told.wal_bytes_written >= 5 * 512 && told.active_memtable.changes == 4, "{told:?}");
+    assert_eq!((meters.apply.read().total(), meters.wal.sync.read().total(), meters.failed.get()), (5, 5, 0));
+    assert!(meters.wal.bytes.get() >= 5 * 512 && told.active_memtable.changes == 4, "{told:?}");
     drop(keyspace);
 
     let again = machine.open().unwrap();
     let told = again.server().metrics();
+    let meters = again.server().meters();
     assert_eq!(again.status().opened.frames_replayed, 5);
-    assert_eq!((told.puts, told.deletes, told.apply.total(), told.wal_sync.total()), (0, 0, 0, 0));
+    assert_eq!(
+        (meters.puts.get(), meters.deletes.get(), meters.apply.read().total(), meters.wal.sync.read().total()),
+        (0, 0, 0, 0)
+    );
     assert_eq!((told.written.len(), told.active_memtable.changes), (0, 4));
 }
 
@@ -65,9 +73,17 @@ fn leases_are_counted_by_how_they_end() {
     }
     assert!(!keyspace.leases().contains(&one));
     keyspace.lease_revoke(two).wait().unwrap();
-    let told = keyspace.server().metrics();
-    assert_eq!((told.leases_granted, told.leases_renewed, told.leases_expired, told.leases_revoked), (2, 3, 1, 2));
-    assert_eq!((told.lease_ttl.total(), told.lease_ttl.sum), (2, 30.0));
+    let meters = keyspace.server().meters();
+    assert_eq!(
+        (
+            meters.leases_granted.get(),
+            meters.leases_renewed.get(),
+            meters.leases_expired.get(),
+            meters.leases_revoked.get()
+        ),
+        (2, 3, 1, 2)
+    );
+    assert_eq!((meters.lease_ttl.read().total(), meters.lease_ttl.read().sum), (2, 30.0));
 }
 
 #[test]
@@ -79,17 +95,21 @@ fn flushes_and_sweeps_tell_what_they_did() {
     }
     keyspace.flush().unwrap();
     let told = keyspace.server().metrics();
-    assert!(told.flush.total() >= 1 && told.changes_flushed == 50 && told.last_sweep.is_none(), "{told:?}");
+    let meters = keyspace.server().meters();
+    assert!(
+        meters.flush.read().total() >= 1 && meters.changes_flushed.get() == 50 && told.last_sweep.is_none(),
+        "{told:?}"
+    );
     machine.clock.advance(5_000);
     keyspace.compact(40).wait().unwrap();
     keyspace.maintenance().wait_swept(Revision(40)).unwrap();
     let told = keyspace.server().metrics();
+    let meters = keyspace.server().meters();
     let sweep = told.last_sweep.expect("it has ended");
     // Of the revisions 2 to 40 the last one stays.
-    assert_eq!((told.dropped_by_sweep, told.dropped_by_flush, sweep.versions_dropped), (38, 0, 38));
+    assert_eq!((meters.dropped_by_sweep.get(), meters.dropped_by_flush.get(), sweep.versions_dropped), (38, 0, 38));
     assert_eq!((sweep.upto, sweep.ended_ms, keyspace.status().swept), (Revision(40), EPOCH_MS + 5_000, Revision(40)));
-    assert!(told.rows_swept >= 38 && told.sweep_run.total() == 1);
-    assert_eq!(told.commit.total(), told.flush.total() + told.sweep_step.total());
+    assert!(meters.rows_swept.get() >= 38 && meters.sweep_run.read().total() == 1);
     assert_eq!(told.compacted_at_ms, EPOCH_MS + 5_000);
     // What a later flush finds unreadable it drops itself.
     for _ in 0..10 {
@@ -98,8 +118,8 @@ fn flushes_and_sweeps_tell_what_they_did() {
     let last = keyspace.revision().0;
     keyspace.compact(last).wait().unwrap();
     keyspace.maintenance().wait_swept(Revision(last)).unwrap();
-    let told = keyspace.server().metrics();
-    assert_eq!(told.dropped_by_sweep + told.dropped_by_flush, 38 + 11 + 9, "{told:?}");
+    let meters = keyspace.server().meters();
+    assert_eq!(meters.dropped_by_sweep.get() + meters.dropped_by_flush.get(), 38 + 11 + 9, "{meters:?}");
 }
 
 #[test]
@@ -112,5 +132,5 @@ fn commands_that_find_no_space_in_the_log_have_failed() {
     // A put would be refused before it is queued; a command that frees space is not.
     let nothing = || keyspace.delete_range(delete("a")).wait();
     let refused = (0..3000).find_map(|_| nothing().err());
-    assert_eq!((refused, keyspace.server().metrics().failed), (Some(Error::NoSpace), 1));
+    assert_eq!((refused, keyspace.server().meters().failed.get()), (Some(Error::NoSpace), 1));
 }
