@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use storage::Revision;
-
 use crate::bucket::{ClaimLog, TimelinePart};
 use crate::format::name::ObjectName;
 use crate::format::point::Point;
@@ -92,11 +90,6 @@ impl Catalog {
     /// True if there is neither a full snapshot nor an incremental.
     pub fn is_empty(&self) -> bool {
         self.timelines().all(|timeline| timeline.objects.is_empty())
-    }
-
-    /// The highest revision of any timeline.
-    pub fn highest_revision(&self) -> Revision {
-        self.timelines().filter_map(TimelineObjects::newest).map(|newest| newest.revision).max().unwrap_or_default()
     }
 
     /// Leaves out the empty objects. A writer empties a truncated object if it may not delete it.

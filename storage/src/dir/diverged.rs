@@ -1,6 +1,6 @@
 //! `diverged/`: data directories that may have acknowledged writes which the cluster lacks. Nothing here deletes one.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use super::entries::Entry;
@@ -47,10 +47,7 @@ impl<'a> DivergedFiles<'a> {
     /// The kept folders.
     pub fn list(self) -> io::Result<Vec<PathBuf>> {
         let parent = Entry::Diverged.path(self.dir);
-        let names = match self.fs.list(&parent) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            names => names?,
-        };
+        let names = unless_missing(self.fs.list(&parent))?;
         Ok(names.iter().filter(|name| !is_placeholder(name)).map(|name| parent.join(name)).collect())
     }
 

@@ -113,12 +113,6 @@ impl MemberDirectory {
         Ok(Contents::read(environment.fs.as_ref(), dir)? == Contents::Member)
     }
 
-    /// True if `dir` is the complete directory of a single node, which [`MemberDirectory::lock`] converts. Changes
-    /// nothing.
-    pub fn is_single_node(dir: &Path, environment: &Environment) -> Result<bool, Error> {
-        Ok(Contents::read(environment.fs.as_ref(), dir)? == Contents::Single)
-    }
-
     /// Locks a directory: a new one, a member's, or that of a single node, which is flushed first.
     pub fn lock(dir: &Path, options: Options, environment: &Environment) -> Result<MemberDirectory, Error> {
         let mut upgrades = Vec::new();
@@ -166,7 +160,7 @@ impl MemberDirectory {
             doing: format!("open data directory {}", dir.display()),
             reason: "it is not as an import or a restore has left it".to_owned(),
         };
-        if !MemberDirectory::is_single_node(dir, environment)? {
+        if Contents::read(environment.fs.as_ref(), dir)? != Contents::Single {
             return Err(refusal());
         }
         let directory = Directory::open(&environment.fs, dir, environment.entropy.as_ref())?;
