@@ -42,6 +42,28 @@ pub fn in_units(text: &str, unit: Duration) -> Result<u64, String> {
     })
 }
 
+/// As Go prints it: `0s`, `12.5ms`, `1m3.25s`.
+pub fn go_text(span: Duration) -> String {
+    let minutes = span.as_secs() / 60;
+    let rest = span - Duration::from_secs(minutes * 60);
+    let seconds = rest.as_nanos() as f64 / 1e9;
+    match minutes {
+        0 if rest.is_zero() => "0s".to_owned(),
+        0 => format!("{rest:?}"),
+        1..60 => format!("{minutes}m{seconds}s"),
+        _ => format!("{}h{}m{seconds}s", minutes / 60, minutes % 60),
+    }
+}
+
+/// As the value of a flag, in the largest unit that divides it: `90m`.
+pub fn flag_value(span: Duration) -> String {
+    let units = [("h", 3_600_000), ("m", 60_000), ("s", 1000)];
+    let milliseconds = span.as_millis();
+    let (unit, length) =
+        units.into_iter().find(|(_, length)| milliseconds.is_multiple_of(*length)).unwrap_or(("ms", 1));
+    format!("{}{unit}", milliseconds / length)
+}
+
 fn nanoseconds(text: &str) -> Option<u128> {
     let text = text.trim();
     let mut rest = text.strip_prefix('+').unwrap_or(text);
@@ -93,6 +115,12 @@ mod tests {
         check("2.s", Some(2_000));
         check("2000us", Some(2));
         check("2000µs", Some(2));
+    }
+
+    #[test]
+    fn a_duration_is_printed_as_go_prints_it() {
+        let spans = [0, 12_500, 63_250_000, 3_600_000_000].map(|micros| go_text(Duration::from_micros(micros)));
+        assert_eq!(spans, ["0s", "12.5ms", "1m3.25s", "1h0m0s"]);
     }
 
     #[test]

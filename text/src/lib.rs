@@ -2,6 +2,7 @@
 
 mod amount;
 pub mod duration;
+pub mod flag;
 pub mod number;
 pub mod size;
 mod typed_file;

@@ -39,7 +39,7 @@ impl KeptHistoryNotice {
             info!(
                 "kept history takes {kept} of the {used} in use, and no defragmentation frees it: it stays \
                  for --history-retention={}, unless puts need the space; `sternpost forget --prefix PREFIX` erases it now",
-                flag_value(self.retention)
+                text::duration::flag_value(self.retention)
             );
         }
     }
@@ -58,15 +58,6 @@ impl KeptHistoryNotice {
         self.logged_at = Some(now);
         true
     }
-}
-
-/// A duration in the largest unit that divides it.
-fn flag_value(duration: Duration) -> String {
-    let units = [("h", 3_600_000), ("m", 60_000), ("s", 1000)];
-    let milliseconds = duration.as_millis();
-    let (unit, length) =
-        units.into_iter().find(|(_, length)| milliseconds.is_multiple_of(*length)).unwrap_or(("ms", 1));
-    format!("{}{unit}", milliseconds / length)
 }
 
 #[cfg(test)]

@@ -204,9 +204,5 @@ fn parser(kind: Kind) -> ValueParser {
 
 /// Reads a truth value in any of the spellings that Go takes.
 pub(super) fn switch(text: &str) -> Result<bool, String> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(format!("{text:?} is neither true nor false")),
-    }
+    text::flag::boolean(text).ok_or_else(|| format!("{text:?} is neither true nor false"))
 }

@@ -126,7 +126,7 @@ pub(super) fn path(matches: &ArgMatches, name: &str) -> Option<PathBuf> {
 }
 
 pub(super) fn list<'a>(matches: &'a ArgMatches, name: &str) -> Vec<&'a str> {
-    text(matches, name).unwrap_or_default().split(',').map(str::trim).filter(|part| !part.is_empty()).collect()
+    text::flag::items(text(matches, name).unwrap_or_default()).collect()
 }
 
 /// True for a switch that is on, or a flag with a value.

@@ -8,7 +8,7 @@ use rpc_net::edge::{Address, Endpoint, Serves, host_name};
 /// Reads a comma-separated list of URLs to listen on; a repeated one counts once.
 pub(super) fn listen(list: &str, serves: Serves) -> Result<Vec<Endpoint>, String> {
     let mut endpoints: Vec<Endpoint> = Vec::new();
-    for url in parts(list) {
+    for url in text::flag::items(list) {
         let (address, tls) = listen_one(url).map_err(|why| format!("cannot listen on {url:?}: {why}"))?;
         let localhost = matches!(address, Address::Tcp(_)) && url.contains("://localhost:");
         match endpoints.iter_mut().find(|known| known.address == address && known.tls == tls) {
@@ -41,13 +41,9 @@ pub(super) fn host(url: &str) -> Option<String> {
 
 /// Reads a comma-separated list of advertised URLs.
 pub(super) fn advertised(list: &str) -> Result<Vec<String>, String> {
-    parts(list)
+    text::flag::items(list)
         .map(|url| advertised_one(url).ok_or_else(|| format!("{url:?} is not a URL such as http://10.0.0.1:2379")))
         .collect()
-}
-
-fn parts(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
 fn advertised_one(url: &str) -> Option<String> {

@@ -131,7 +131,7 @@ fn with_plain_switches(command: &Command, words: &[String]) -> Vec<String> {
     for word in words {
         let (name, value) = word.split_once('=').unwrap_or_default();
         let switch = spellings.iter().find(|known| known.iter().any(|spelling| spelling == name));
-        match switch.zip(parse_bool(value)) {
+        match switch.zip(text::flag::boolean(value)) {
             Some((known, is_on)) => {
                 plain.retain(|earlier| !known.contains(earlier));
                 if is_on {
@@ -142,14 +142,6 @@ fn with_plain_switches(command: &Command, words: &[String]) -> Vec<String> {
         }
     }
     plain
-}
-
-fn parse_bool(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
-    }
 }
 
 /// A `--` behind the key begins a program. One before the key only ends the flags, as in `watch -- -key`.

@@ -1,7 +1,5 @@
 //! Spells texts and durations as Go does, for output that scripts know from etcdctl.
 
-use std::time::Duration;
-
 /// Any bytes in double quotes, as `%q` prints them.
 pub(crate) fn quoted(bytes: &[u8]) -> String {
     let mut out = String::from('"');
@@ -33,28 +31,13 @@ fn is_printable(letter: char) -> bool {
     format!("a{letter}").escape_debug().count() == 2
 }
 
-/// As in `12.5ms` and `1m3.25s`.
-pub(crate) fn duration(span: Duration) -> String {
-    let minutes = span.as_secs() / 60;
-    let rest = span - Duration::from_secs(minutes * 60);
-    let seconds = rest.as_secs_f64();
-    match (minutes / 60, minutes % 60) {
-        (0, 0) => format!("{rest:?}"),
-        (0, minutes) => format!("{minutes}m{seconds}s"),
-        (hours, minutes) => format!("{hours}h{minutes}m{seconds}s"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn texts_and_durations_are_those_of_go() {
+    fn texts_are_those_of_go() {
         assert_eq!(quoted(b"a'\"\\\n\0\x07\x1b\x7f\xff"), r#""a'\"\\\n\x00\a\x1b\x7f\xff""#);
         assert_eq!(quoted("ä\u{301}\u{a0}\u{202e}\u{f0000}".as_bytes()), "\"ä\u{301}\\u00a0\\u202e\\U000f0000\"");
-
-        let spans = [12_500, 63_250_000, 3_600_000_000].map(|micros| duration(Duration::from_micros(micros)));
-        assert_eq!(spans, ["12.5ms", "1m3.25s", "1h0m0s"]);
     }
 }

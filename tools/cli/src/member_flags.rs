@@ -41,7 +41,7 @@ impl MemberFlags {
         }
 
         let listed = self.initial_advertise_peer_urls.as_deref().unwrap_or_default();
-        let mut advertised: Vec<String> = items(listed).map(str::to_owned).collect();
+        let mut advertised: Vec<String> = text::flag::items(listed).map(str::to_owned).collect();
         advertised.sort();
         let advertised = (!advertised.is_empty()).then_some(advertised.as_slice());
         let member = MemberEntry::among(&initial_members, &self.name, advertised, &self.initial_cluster_token)?;
@@ -69,8 +69,4 @@ pub(super) fn finish(member: &MemberEntry, dir: &Path, raise: &Raise) -> Result<
         Ok((cluster, id)) => Ok(format!(" cluster={cluster:x} member={:x}", id.0)),
         Err(error) => Err(format!("{error}; remove {}, and run the command again", dir.display()).into()),
     }
-}
-
-fn items(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(|item| !item.is_empty())
 }

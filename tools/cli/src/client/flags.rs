@@ -65,8 +65,7 @@ impl Connection {
             return Err("--discovery-srv and ETCDCTL_DISCOVERY_SRV are not supported: use --endpoints instead".into());
         }
 
-        let named = self.endpoints.iter().flat_map(|list| list.split(',')).map(str::trim);
-        let mut endpoints: Vec<&str> = named.filter(|endpoint| !endpoint.is_empty()).collect();
+        let mut endpoints: Vec<&str> = self.endpoints.iter().flat_map(|list| text::flag::items(list)).collect();
         if endpoints.is_empty() {
             if self.was_typed("endpoints") {
                 return Err("--endpoints is empty: name a server, as in --endpoints https://HOST:2379".into());

@@ -15,7 +15,6 @@ use crate::arguments::PlainOutput;
 use crate::client::{self, Client, Connection};
 use crate::console::{counted, summarize};
 use crate::error::{CommandError, note};
-use crate::go_text;
 
 const HELP: &str = "Sternpost defragments by itself, and serves reads and writes meanwhile. An etcd up to 3.7 blocks them.
 The command says if old revisions or kept history are why a store stays large. The exit code is 1 if any endpoint fails.";
@@ -126,7 +125,7 @@ async fn defragment(client: &Client, name: &str, notes: &mut SpaceNotes) -> Resu
     let call = client.call("/etcdserverpb.Maintenance/Defragment", DefragmentRequest {});
     let answer = client::within(WORK_TIMEOUT, call).await;
     let DefragmentResponse { .. } = answer.map_err(|refusal| client.explain(failure(refusal)))?;
-    summarize(format!("Finished defragmenting etcd member[{name}]. took {}", go_text::duration(begun.elapsed())));
+    summarize(format!("Finished defragmenting etcd member[{name}]. took {}", text::duration::go_text(begun.elapsed())));
 
     notes.print_new(client).await;
     Ok(())

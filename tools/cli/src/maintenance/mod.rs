@@ -32,17 +32,9 @@ pub(crate) fn is_notable(bytes: u64, space: &pb::OverviewSpace) -> bool {
 pub(crate) fn history_advice(space: &pb::OverviewSpace, client: &Client) -> String {
     format!(
         "it stays for --history-retention={}, unless puts need the space; `sternpost forget --prefix PREFIX{}` erases it now",
-        flag_value(space.history_retention_ms),
+        text::duration::flag_value(Duration::from_millis(space.history_retention_ms)),
         client.connection().repeated()
     )
-}
-
-/// A duration in the largest unit that divides it.
-fn flag_value(milliseconds: u64) -> String {
-    let units = [("h", 3_600_000), ("m", 60_000), ("s", 1000)];
-    let (unit, length) =
-        units.into_iter().find(|(_, length)| milliseconds.is_multiple_of(*length)).unwrap_or(("ms", 1));
-    format!("{}{unit}", milliseconds / length)
 }
 
 /// The kind of alarm that one of the errors of a status stands for.
