@@ -72,7 +72,7 @@ impl Kv for KvService {
             TxnCall::Write { txn, swap, undo } => (txn, swap, undo),
         };
 
-        let written = call.write_keys(txn, |keyspace, txn| keyspace.commit_txn(txn, usize::MAX)).await?;
+        let written = call.write_keys(txn, |keyspace, txn| keyspace.commit_txn(txn)).await?;
         if let Some(swap) = swap
             && !written.succeeded()
         {

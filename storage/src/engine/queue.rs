@@ -33,8 +33,6 @@ pub(crate) struct Queued {
     pub(crate) command: Command,
     /// The command's encoded size.
     pub(crate) bytes: usize,
-    /// The `Effort` limit for its conditions.
-    pub(crate) effort_max: usize,
     pub(crate) reply: Option<oneshot::Sender<Settled>>,
     /// `None` for the store's own commands.
     pub(crate) called: Option<Call>,
@@ -62,7 +60,7 @@ impl Call {
 impl Queued {
     /// A command that the store issues itself. Nobody waits for its outcome.
     pub(crate) fn unanswered(command: Command) -> Result<Queued, Error> {
-        Ok(Queued { bytes: command.bytes()?, command, effort_max: 0, reply: None, called: None })
+        Ok(Queued { bytes: command.bytes()?, command, reply: None, called: None })
     }
 
     pub(crate) fn answer(self, outcome: Outcome) {
@@ -423,9 +421,7 @@ mod tests {
 
     fn push(queue: &Queue, commands: usize) {
         for _ in 0..commands {
-            queue
-                .push(Queued { command: Command::Compact(0), bytes: 1, effort_max: 0, reply: None, called: None })
-                .unwrap();
+            queue.push(Queued { command: Command::Compact(0), bytes: 1, reply: None, called: None }).unwrap();
         }
     }
 

@@ -6,6 +6,7 @@
 
 use std::fmt;
 
+use crate::engine::queue::QueueSlot;
 use crate::keyspace::Keyspace;
 use crate::keyspace::handles::ServerHandle;
 use crate::keyspace::pending::Pending;
@@ -85,13 +86,8 @@ impl<T> fmt::Debug for Committed<T> {
 }
 
 impl Keyspace {
-    fn commit<T: Send + 'static>(
-        &self,
-        command: Command,
-        effort_max: usize,
-        pick: fn(Reply) -> Option<T>,
-    ) -> Pending<Committed<T>> {
-        match self.submit(command, effort_max) {
+    fn commit<T: Send + 'static>(&self, command: Command, pick: fn(Reply) -> Option<T>) -> Pending<Committed<T>> {
+        match self.submit(QueueSlot::IfFree, command) {
             Ok(receiver) => Pending::new(async move { Committed::new(receiver.await, pick) }),
             Err(error) => Pending::new(std::future::ready(Err(error))),
         }
@@ -101,20 +97,18 @@ impl Keyspace {
 impl ServerHandle<'_> {
     /// Like `put`, but leaves reading the previous version to the caller.
     pub fn commit_put(self, put: Put) -> Pending<Committed<PutReply>> {
-        self.0.commit(Command::Put(put), usize::MAX, pick_put)
+        self.0.commit(Command::Put(put), pick_put)
     }
 
     /// Like `delete_range`, but leaves reading the previous versions to the caller.
     pub fn commit_delete_range(self, delete: DeleteRange) -> Pending<Committed<DeleteRangeReply>> {
-        self.0.commit(Command::DeleteRange(delete), usize::MAX, pick_deleted)
+        self.0.commit(Command::DeleteRange(delete), pick_deleted)
     }
 
-    /// Like `txn`, but leaves reading ranges and previous versions to the caller. The conditions may read `effort_max`
-    /// keys; each 4096 bytes of a compared value count as one more key. Errors: those of `txn`; `TooManyOps` above that
-    /// limit, with nothing applied.
-    pub fn commit_txn(self, txn: Txn, effort_max: usize) -> Pending<Committed<TxnReply>> {
+    /// Like `txn`, but leaves reading ranges and previous versions to the caller. Errors: those of `txn`.
+    pub fn commit_txn(self, txn: Txn) -> Pending<Committed<TxnReply>> {
         match check(&txn) {
-            Ok(()) => self.0.commit(Command::Txn(txn, None), effort_max, pick_txn),
+            Ok(()) => self.0.commit(Command::Txn(txn, None), pick_txn),
             Err(error) => Pending::new(std::future::ready(Err(error))),
         }
     }

@@ -61,30 +61,20 @@ impl Keyspace {
         command: Command,
         pick: fn(Reply) -> Option<T>,
     ) -> Pending<T> {
-        match self.submit_to(slot, command, usize::MAX) {
+        match self.submit(slot, command) {
             Ok(receiver) => Pending::new(async move { Committed::new(receiver.await, pick)?.read(&ToTheEnd) }),
             Err(error) => Pending::new(std::future::ready(Err(error))),
         }
     }
 
-    /// Queues a command, and leaves the reads of its reply to the caller. Its conditions may read `effort_max` keys.
-    pub(super) fn submit(
-        &self,
-        command: Command,
-        effort_max: usize,
-    ) -> Result<impl Future<Output = Result<Settled, Error>> + Send + use<>, Error> {
-        self.submit_to(QueueSlot::IfFree, command, effort_max)
-    }
-
-    /// Queues a command. Every write of a caller passes through here.
+    /// Queues a command, and leaves the reads of its reply to the caller. Every caller's write passes through here.
     ///
     /// An error of this call means that the command was not queued. The future fails with `OutcomeUnknown` if the write
     /// times out, or if the committer ends without a reply.
-    fn submit_to(
+    pub(super) fn submit(
         &self,
         slot: QueueSlot,
         command: Command,
-        effort_max: usize,
     ) -> Result<impl Future<Output = Result<Settled, Error>> + Send + use<>, Error> {
         let shared = &self.inner.shared;
         if let Some(error) = shared.over() {
@@ -96,7 +86,7 @@ impl Keyspace {
         let call = Call::new(shared.clock.monotonic());
         let length = if command.deletes_many() { CommandLength::Unbounded } else { CommandLength::Short };
         let called = Some(call.clone());
-        shared.queue.push_to(slot, Queued { command, bytes, effort_max, reply: Some(reply), called })?;
+        shared.queue.push_to(slot, Queued { command, bytes, reply: Some(reply), called })?;
 
         // Only a single node times its writes out here. The writes of a member wait for a quorum.
         let timeouts = if shared.sequencer.is_shared() { None } else { Some(Arc::clone(&shared.write_timeouts)) };

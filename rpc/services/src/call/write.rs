@@ -98,7 +98,7 @@ impl Call {
     /// Commits one of the small transactions that a lock or an election consists of.
     pub(crate) async fn write_small_txn(&self, txn: Txn) -> Result<TxnReply, Status> {
         let noted = self.notes.txn(&txn);
-        let committed = self.commit(|keyspace| keyspace.commit_txn(txn, usize::MAX)).await?;
+        let committed = self.commit(|keyspace| keyspace.commit_txn(txn)).await?;
         noted.committed(&committed);
 
         self.context.read_short(move |_| committed.read(&ToTheEnd)).await

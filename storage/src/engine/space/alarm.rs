@@ -49,7 +49,7 @@ fn raise(shared: &Shared) -> Result<(), Error> {
     let command = Command::OutOfSpace(shared.volume.member, true);
     let bytes = command.bytes()?;
     let (reply, outcome) = oneshot::channel();
-    let pushed = shared.queue.push(Queued { command, bytes, effort_max: 0, reply: Some(reply), called: None });
+    let pushed = shared.queue.push(Queued { command, bytes, reply: Some(reply), called: None });
     *queued = pushed.is_ok().then_some(outcome);
     Ok(())
 }

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use crate::engine::queue::QueueSlot;
 use crate::keyspace::Keyspace;
 use crate::keyspace::committed::Committed;
 use crate::keyspace::handles::ServerHandle;
@@ -53,18 +54,18 @@ impl<'a> ServerHandle<'a> {
 impl OnBehalf<'_> {
     /// Needs write permission for the key, and for all keys that are attached to the put's lease.
     pub fn commit_put(self, put: Put) -> Pending<Judged<Committed<PutReply>>> {
-        self.commit(Command::Put(put), usize::MAX, pick_put)
+        self.commit(Command::Put(put), pick_put)
     }
 
     /// Needs write permission for the whole range.
     pub fn commit_delete_range(self, delete: DeleteRange) -> Pending<Judged<Committed<DeleteRangeReply>>> {
-        self.commit(Command::DeleteRange(delete), usize::MAX, pick_deleted)
+        self.commit(Command::DeleteRange(delete), pick_deleted)
     }
 
     /// Needs the permissions for all conditions and for both branches.
-    pub fn commit_txn(self, txn: Txn, effort_max: usize) -> Pending<Judged<Committed<TxnReply>>> {
+    pub fn commit_txn(self, txn: Txn) -> Pending<Judged<Committed<TxnReply>>> {
         match check(&txn) {
-            Ok(()) => self.commit(Command::Txn(txn, None), effort_max, pick_txn),
+            Ok(()) => self.commit(Command::Txn(txn, None), pick_txn),
             Err(error) => Pending::new(std::future::ready(Err(error))),
         }
     }
@@ -116,7 +117,7 @@ impl OnBehalf<'_> {
 
     /// Like `commit`, but also does the reads of the reply.
     pub(crate) fn send<T: Send + 'static>(self, command: Command, pick: fn(Reply) -> Option<T>) -> Pending<Judged<T>> {
-        let committed = self.commit(command, usize::MAX, pick);
+        let committed = self.commit(command, pick);
         Pending::new(async move {
             match committed.await? {
                 Ok(committed) => committed.read(&ToTheEnd).map(Ok),
@@ -129,13 +130,12 @@ impl OnBehalf<'_> {
     fn commit<T: Send + 'static>(
         self,
         command: Command,
-        effort_max: usize,
         pick: fn(Reply) -> Option<T>,
     ) -> Pending<Judged<Committed<T>>> {
         // A caller without the permission must not fill the queue and the WAL, or raise an alarm.
         let early = permissions::without_leases(&self.keyspace.inner.shared.access.borrow(), &self.caller, &command);
         if early.is_ok() {
-            return self.queue(command, effort_max, pick);
+            return self.queue(command, pick);
         }
 
         let keyspace = self.keyspace.unowned();
@@ -144,20 +144,15 @@ impl OnBehalf<'_> {
             // The permission may just have been granted through another member. Catch up, and check again.
             keyspace.replica().caught_up().await?;
             match permissions::without_leases(&keyspace.server().access(), &caller, &command) {
-                Ok(()) => keyspace.server().on_behalf_of(caller).queue(command, effort_max, pick).await,
+                Ok(()) => keyspace.server().on_behalf_of(caller).queue(command, pick).await,
                 Err(refusal) => Ok(Err(refusal)),
             }
         })
     }
 
     /// Queues a command with its caller, for the check in `apply`.
-    fn queue<T: Send + 'static>(
-        self,
-        command: Command,
-        effort_max: usize,
-        pick: fn(Reply) -> Option<T>,
-    ) -> Pending<Judged<Committed<T>>> {
-        let queued = self.keyspace.submit(Command::OnBehalf(self.caller, Box::new(command)), effort_max);
+    fn queue<T: Send + 'static>(self, command: Command, pick: fn(Reply) -> Option<T>) -> Pending<Judged<Committed<T>>> {
+        let queued = self.keyspace.submit(QueueSlot::IfFree, Command::OnBehalf(self.caller, Box::new(command)));
         Pending::new(async move {
             match queued?.await {
                 Ok(Settled { outcome: Ok(Reply::Refused(refusal)), .. }) => Ok(Err(refusal)),

@@ -42,7 +42,7 @@ impl State {
             Some(branches) => branches,
             None => {
                 // No limit: the request is logged, and every replay and every member must reach the same outcome.
-                chosen = choose(&writer.reader(RevisionPair::MAX), txn, &mut Effort::unbounded())?;
+                chosen = choose(&writer.reader(RevisionPair::MAX), txn, &mut Effort::default())?;
                 &chosen
             }
         };
@@ -94,7 +94,7 @@ pub(crate) fn read_only(
     read: &mut dyn FnMut(&RangeReader<'_>, &RangeRequest) -> Result<(), Error>,
 ) -> Result<bool, Error> {
     debug_assert!(txn.is_read_only(), "a write or a nested transaction would be skipped");
-    let branches = choose(reader, txn, &mut Effort::unbounded())?;
+    let branches = choose(reader, txn, &mut Effort::default())?;
     let (succeeded, ops) = branches.taken().branch(txn)?;
 
     // `read` may send its keys at once, so every revision is checked before the first read.
@@ -134,36 +134,16 @@ pub(crate) fn resolve_at(at: At, newest: RevisionPair) -> RevisionPair {
 }
 
 /// The cost of evaluating conditions: one unit per key, plus one per 4096 bytes of a compared value.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Effort {
     pub(crate) spent: usize,
-    pub(crate) limit: usize,
-}
-
-impl Effort {
-    pub(crate) fn within(limit: usize) -> Effort {
-        Effort { spent: 0, limit }
-    }
-
-    fn unbounded() -> Effort {
-        Effort::within(usize::MAX)
-    }
-
-    /// Counts one compared key. Errors: `TooManyOps` beyond the limit.
-    fn spend(&mut self, value_bytes: usize) -> Result<(), Error> {
-        self.spent += 1 + value_bytes / 4096;
-        if self.spent > self.limit {
-            return Err(Error::TooManyOps { found: self.spent, limit: self.limit });
-        }
-        Ok(())
-    }
 }
 
 /// How many keys a condition on a range reads at a time. The number is small, because the first key decides most
 /// conditions.
 pub(crate) const KEYS_PER_STEP: usize = 32;
 
-/// Chooses a transaction's branches from the state before it. Errors: `TooManyOps` if `effort` exceeds its limit.
+/// Chooses a transaction's branches from the state before it. Adds the cost to `effort`.
 pub(crate) fn choose(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort) -> Result<Branches, Error> {
     let mut branches = Branches::default();
     choose_into(reader, txn, effort, &mut branches)?;
@@ -193,7 +173,8 @@ fn choose_into(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort, branche
 fn holds(reader: &RangeReader<'_>, compare: &Compare, effort: &mut Effort) -> Result<bool, Error> {
     let mut holds = missing_key_meets(compare);
     reader.visit_in_chunks(&compare.range, small!(KEYS_PER_STEP, 2), &mut |found| {
-        effort.spend(if compares_value(compare) { found.numbers().value_len } else { 0 })?;
+        let value_bytes = if compares_value(compare) { found.numbers().value_len } else { 0 };
+        effort.spent += 1 + value_bytes / 4096;
         holds = version_meets(reader.sources, &found, compare)?;
         // The first key that fails ends the visit.
         Ok(holds)

@@ -83,8 +83,7 @@ fn every_touched_key_counts_and_a_refusal_writes_no_frame() {
         Op::Txn(Txn { compares: vec![compare], ..Txn::default() }),
     ] {
         let untaken = |op| Txn { failure: vec![op], ..Txn::default() };
-        let checked =
-            keyspace.server().on_behalf_of(named("ann")).commit_txn(untaken(Op::Txn(untaken(op.clone()))), 100);
+        let checked = keyspace.server().on_behalf_of(named("ann")).commit_txn(untaken(Op::Txn(untaken(op.clone()))));
         assert_eq!(checked.wait().unwrap().err(), Some(AccessError::Denied), "{op:?}");
     }
     let plan = keyspace.plan_compaction(crate::Revision(1), crate::upkeep::CompactionCause::Client, &crate::ToTheEnd);

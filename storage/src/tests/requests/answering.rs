@@ -75,7 +75,7 @@ fn each_range_of_a_transaction_sees_what_stands_before_it_and_nothing_behind() {
     let delete = Op::DeleteRange(DeleteRange { range: KeyRange::prefix(key("b")), prev_kv: true });
     let within = Op::Txn(txn(Vec::new(), vec![everything(), Op::Put(put("c", "1"))]));
     let ops = vec![everything(), Op::Put(put("d", "1")), everything(), with_before("1"), within, delete, everything()];
-    let committed = keyspace.server().commit_txn(txn(Vec::new(), ops), 0).wait().unwrap();
+    let committed = keyspace.server().commit_txn(txn(Vec::new(), ops)).wait().unwrap();
     assert!(!committed.is_complete());
     // What follows is not seen, whether it changes the keys or what lies below is compacted.
     let last = keyspace.delete_range(DeleteRange { range: KeyRange::all(), prev_kv: false }).wait().unwrap().revision;
@@ -103,32 +103,6 @@ fn describe(reply: &TxnReply, out: &mut Vec<String>) {
             OpReply::Txn(within) => describe(within, out),
         }
     }
-}
-
-#[test]
-fn conditions_that_look_at_too_much_are_refused_and_leave_nothing() {
-    let machine = Machine::new(1);
-    let keyspace = filled(&machine);
-    let before = keyspace.status();
-    let of_all = || txn(vec![looks_at_all_values()], vec![Op::Put(put("a", "1"))]);
-    let refused = keyspace.server().commit_txn(of_all(), KEYS).wait().map(|_| ());
-    assert!(matches!(refused, Err(Error::TooManyOps { limit: KEYS, .. })), "{refused:?}");
-    let after = keyspace.status();
-    assert_eq!((after.revision, after.applied), (before.revision, before.applied));
-    // A value of 4096 bytes counts as one key more.
-    assert!(keyspace.server().commit_txn(of_all(), 2 * KEYS).wait().unwrap().read(&ToTheEnd).unwrap().succeeded);
-    // One that the first key decides looks at no other.
-    let absent = compare(KeyRange::all(), CompareResult::Equal, CompareTarget::Version(0));
-    assert!(
-        !keyspace
-            .server()
-            .commit_txn(txn(vec![absent], Vec::new()), 1)
-            .wait()
-            .unwrap()
-            .read(&ToTheEnd)
-            .unwrap()
-            .succeeded
-    );
 }
 
 #[test]

@@ -5,6 +5,7 @@ use super::*;
 mod access;
 mod answering;
 mod deletions;
+mod effort;
 mod hostile;
 mod large_commands;
 mod leases;

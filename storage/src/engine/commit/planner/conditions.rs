@@ -1,8 +1,7 @@
 //! Evaluates the conditions of transactions before their frame is logged.
 //!
-//! A transaction whose conditions cost too much is refused here, while that is still possible. Usually the frame
-//! records the chosen branches, so neither `apply` nor a replay reads the compared keys. Both do evaluate the
-//! conditions again in three cases:
+//! Usually the frame records the chosen branches, so neither `apply` nor a replay reads the compared keys. Both do
+//! evaluate the conditions again in three cases:
 //!
 //! - An earlier command of the same frame may change a compared key. The planner sees only the state before the frame.
 //! - The transaction has more than `BRANCHES_MAX` branches to record.
@@ -52,7 +51,7 @@ impl WrittenKeys {
         earlier.iter().skip(self.commands).for_each(|queued| self.add(&queued.command));
         self.commands = earlier.len();
 
-        let mut effort = Effort::within(queued.effort_max);
+        let mut effort = Effort::default();
         let chosen = store.choose(txn, &mut effort);
         let has_too_many_branches = chosen.as_ref().is_ok_and(|branches| branches.len() > BRANCHES_MAX);
         let is_evaluated_again = has_too_many_branches || self.affects(txn);

@@ -89,7 +89,7 @@ impl StagedExpiries {
 fn unawaited(command: Command) -> Result<Queued, Error> {
     let bytes = command.bytes_within(usize::MAX)?;
     let (reply, _) = oneshot::channel();
-    Ok(Queued { command, bytes, effort_max: usize::MAX, reply: Some(reply), called: None })
+    Ok(Queued { command, bytes, reply: Some(reply), called: None })
 }
 
 /// Deletes the keys if all of them are still attached to the lease: another member may write one in between.

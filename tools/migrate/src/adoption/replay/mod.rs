@@ -216,7 +216,7 @@ impl<'a> Replay<'a> {
         match action {
             Action::Put(put) => _ = keyspace.server().commit_put(put).wait()?,
             Action::Delete(range) => _ = keyspace.server().commit_delete_range(range).wait()?,
-            Action::Txn(txn) => _ = keyspace.server().commit_txn(txn, usize::MAX).wait()?,
+            Action::Txn(txn) => _ = keyspace.server().commit_txn(txn).wait()?,
             Action::Compact(revision) => _ = keyspace.compact(revision).wait()?,
             Action::Grant { lease, ttl } => _ = keyspace.lease_grant(Some(lease), ttl).wait()?,
             Action::Revoke(lease) => _ = keyspace.lease_revoke(lease).wait()?,

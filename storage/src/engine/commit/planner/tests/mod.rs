@@ -196,7 +196,7 @@ impl Bench {
         let (reply, outcome) = oneshot::channel();
         let bytes = command.bytes_within(usize::MAX).unwrap();
         let called = Some(Call::new(self.store.status.now));
-        self.queue.push(Queued { command, bytes, effort_max: 20_000, reply: Some(reply), called });
+        self.queue.push(Queued { command, bytes, reply: Some(reply), called });
         outcome
     }
 

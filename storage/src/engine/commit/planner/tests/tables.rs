@@ -139,7 +139,6 @@ fn a_condition_is_decided_unless_a_command_before_it_may_change_what_it_looks_at
         (vec![put_if(single("a"), CompareResult::NotEqual, 1, "b"), create(single("b"), "c")], "[b! c!]"),
         (vec![costly("x", 6000, "a"), costly("x", 6000, "b")], "[a!], [b!]"),
         (vec![put("x"), costly("x", 1001, "a")], "[x], [a!]"),
-        (vec![costly("x", 20_001, "a"), put("b")], "refuse a?: TooManyOps, [b]"),
     ] {
         let mut bench = Bench::single();
         bench.planner.batch_bytes = 1 << 20;
