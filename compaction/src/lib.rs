@@ -11,7 +11,7 @@
 //! | rule | decides |
 //! |---|---|
 //! | [`Retention`], [`Progress`] | the revision for `Keyspace::compact`; `Progress` records the results |
-//! | [`Fullness`], [`SparedRevisions`] | whether a store is nearly full, and which revisions are too young to compact |
+//! | [`is_near_limit`], [`SparedRevisions`] | whether a store is nearly full, and which revisions are too young to compact |
 //! | [`Shrinking`] | when to call `Keyspace::defragment` or `flush` |
 //! | [`Scrubbing`] | when and how fast to call `scrub_step`, which looks for corruption |
 //!
@@ -27,7 +27,7 @@ mod scrub;
 mod shrink;
 pub mod space;
 
-pub use early::{Fullness, SparedRevisions};
+pub use early::{SparedRevisions, is_near_limit};
 pub use progress::Progress;
 pub use retention::{Policy, Retention};
 pub use scrub::Scrubbing;

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use storage_types::Revision;
 
-use crate::early::GAIN_SHARE_MIN_FOR_WRITES;
 use crate::history::{KeptHistoryRule, Shortfall};
+
+/// An early compaction frees at least this share of the limit.
+const GAIN_SHARE_MIN: u64 = 256;
 
 /// Changes in memory are flushed before kept history is dropped if they take this share of the slack.
 const FLUSHED_SHARE: u64 = 4;
@@ -75,7 +77,7 @@ impl Deficit {
     /// gain would cost the clients all their revisions, again and again.
     pub fn gain_needed(&self) -> u64 {
         let lacking = self.counted().saturating_sub(self.history.yieldable());
-        lacking.saturating_add(self.history.unfilled_reserves()).max(self.limit / GAIN_SHARE_MIN_FOR_WRITES).max(1)
+        lacking.saturating_add(self.history.unfilled_reserves()).max(self.limit / GAIN_SHARE_MIN).max(1)
     }
 
     fn counted(&self) -> u64 {

@@ -86,7 +86,7 @@ impl SpaceCompactor {
         let now = keyspace.pause_time();
         let waited = now.saturating_sub(*self.awaited_since.get_or_insert(now));
         let (wanted, _) = keyspace.revision_freeing(deficit.slack, needed)?;
-        let target = EarlyTarget { needed, wanted, aged: self.spared.target_for_writes(None) };
+        let target = EarlyTarget { needed, wanted, aged: self.spared.target() };
         let oldest_read = |from: Revision| keyspace.oldest_read(from.max(status.compacted));
         let Some(revision) = target.choose(waited, oldest_read) else { return Ok(None) };
 

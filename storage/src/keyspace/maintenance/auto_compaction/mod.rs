@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use compaction::{Fullness, Policy};
+use compaction::Policy;
 
 use crate::keyspace::Keyspace;
 use crate::keyspace::handles::MaintenanceHandle;
@@ -99,7 +99,7 @@ impl Keyspace {
     fn poll_interval(&self) -> Duration {
         // `u64::MAX` means that this thread has not yet counted what an early compaction would free.
         let may_be_awaited = self.inner.shared.published().retention.compactable == u64::MAX;
-        if may_be_awaited && Fullness::of(&self.maintenance().space_use()).is_near_limit() {
+        if may_be_awaited && compaction::is_near_limit(&self.maintenance().space_use()) {
             POLL_INTERVAL_NEAR_LIMIT
         } else {
             POLL_INTERVAL
