@@ -42,6 +42,13 @@ struct KeptToken {
     is_used: bool,
 }
 
+impl KeptToken {
+    /// A revoked token stays until it would have expired, so that neither a member nor its signature brings it back.
+    fn is_revoked(&self) -> bool {
+        self.claims.caller == Caller::Nobody
+    }
+}
+
 impl Tokens {
     pub fn new(settings: TokenSettings, issuer: MemberId) -> Tokens {
         Tokens { settings, issuer, begun: Instant::now(), kept: Mutex::default() }
@@ -97,9 +104,10 @@ impl Tokens {
         token.split_once('.').is_some_and(|(letters, number)| letters.len() == 16 && number.parse::<u64>().is_ok())
     }
 
-    /// Keeps a simple token that a member has confirmed, unless this server takes only JWTs.
+    /// Keeps a simple token that a member has confirmed, unless this server takes only JWTs. `Nobody` revokes a token
+    /// of either kind.
     pub fn adopt(&self, token: &str, caller: Caller) {
-        if self.settings.jwt.is_some() {
+        if self.settings.jwt.is_some() && caller != Caller::Nobody {
             return;
         }
         let now = self.now();
@@ -109,6 +117,9 @@ impl Tokens {
 
     fn claims_at(&self, token: &str, now: Duration) -> Option<TokenClaims> {
         if let Some(kept) = self.lock().get_mut(token).filter(|kept| now < kept.expires) {
+            if kept.is_revoked() {
+                return None;
+            }
             if self.settings.jwt.is_none() {
                 kept.expires = now.saturating_add(self.settings.ttl);
                 kept.is_used = true;
@@ -122,6 +133,10 @@ impl Tokens {
 
     fn keep(&self, token: &str, new: KeptToken, now: Duration) {
         let mut kept = self.lock();
+        if kept.get(token).is_some_and(KeptToken::is_revoked) {
+            return;
+        }
+
         // Before the table grows, so that the cost per token is constant.
         if kept.len() == kept.capacity() {
             kept.retain(|_, kept| now < kept.expires);
@@ -191,6 +206,19 @@ mod tests {
         assert_eq!(tokens.caller_among(&token, &users(7, "old")), Ok(Caller::Signed("ann".into(), 7)));
         for other in [users(6, "old"), users(6, "new"), users(7, "new"), Access::new(true, 7, [], [])] {
             assert_eq!(tokens.caller_among(&token, &other), Err(AccessError::OldRevision));
+        }
+    }
+
+    #[test]
+    fn a_revoked_token_stays_void_although_a_member_tells_of_it() {
+        let signed = Arc::new(JwtKeys::new("HS256", Some(b"secret"), None).expect("a key"));
+        for jwt in [None, Some(signed)] {
+            let tokens = Tokens::new(TokenSettings { jwt, ttl: TTL }, MemberId(1));
+            let token = tokens.issue("ann", &users(7, "hash")).expect("a token");
+            let ann = tokens.caller(&token).expect("it is valid");
+            tokens.adopt(&token, Caller::Nobody);
+            tokens.adopt(&token, ann);
+            assert_eq!((tokens.caller(&token), tokens.take_used()), (None, vec![]));
         }
     }
 

@@ -60,7 +60,10 @@ scene("users log in, and reach the view of their link", {begin: withUsers, flags
   await page.reload();
   await page.getByLabel("Prefix").fill("/registry/");
   await sees("#names", "Your roles do not allow this");
-  await button("Log out").click();
+  const authorization = await page.evaluate(() => sessionStorage.getItem("token"));
+  assert.equal(await statusOf({health: {}}, {authorization}), 200);
+  await Promise.all([page.waitForEvent("load"), button("Log out").click()]);
+  assert.equal(await statusOf({health: {}}, {authorization}), 401);
   await logIn("root");
   await row("secrets/").waitFor();
 });

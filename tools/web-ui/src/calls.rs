@@ -27,6 +27,8 @@ pub(super) enum UiCall {
         name: String,
         password: String,
     },
+    /// Revokes the call's token.
+    Logout {},
     /// Members, problems and the user. It is answered without a leader too, like `Trends` and `Top`.
     Health {},
     /// The samples for the charts that are later than a time.
@@ -136,7 +138,7 @@ impl CallContext<'_> {
         let cache = &self.server.registry;
         match call {
             // These need no leader.
-            UiCall::Login { .. } | UiCall::Health {} | UiCall::Trends { .. } | UiCall::Top(_) => {}
+            UiCall::Login { .. } | UiCall::Logout {} | UiCall::Health {} | UiCall::Trends { .. } | UiCall::Top(_) => {}
             // A plan must not take the objects of a new cluster for plain keys.
             _ if call.writes() => cache.search(&self.client, &ui_user, Duration::ZERO).await,
             _ => cache.search(&self.client, &ui_user, SEARCH_INTERVAL).await,
@@ -159,6 +161,12 @@ impl UiCall {
             UiCall::Login { name, password } => {
                 context.client.log_in(etcd::AuthenticateRequest { name, password }).await?;
                 Ok(json!({"token": context.client.token.as_ref().and_then(|token| token.to_str().ok())}))
+            }
+            UiCall::Logout {} => {
+                if let Some(token) = context.credentials.token() {
+                    context.server.node.revoke_token(token).await;
+                }
+                Ok(json!({}))
             }
             UiCall::Health {} => {
                 let (store, ui_user) = context.admit().await?;

@@ -20,9 +20,8 @@ const SHARE_INTERVAL: Duration = Duration::from_secs(2);
 const TOKENS_PER_QUESTION: usize = 100;
 
 impl Membership {
-    /// Tells the others of a new simple token. Waits until a quorum has it, for an election timeout at most.
-    pub(super) async fn share_token(self: &Arc<Self>, token: &str) {
-        let Some(caller) = self.tokens.caller(token).filter(|_| Tokens::is_simple(token)) else { return };
+    /// Tells the others of a token's caller. Waits until a quorum has it, for an election timeout at most.
+    pub(super) async fn share_token(self: &Arc<Self>, token: &str, caller: Caller) {
         let question = PeerQuestion::Tokens(vec![(token.to_owned(), caller)]);
         // Tasks, so that the slower members get it too.
         let tell = |id| {

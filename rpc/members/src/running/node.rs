@@ -237,8 +237,23 @@ impl Node {
 
     /// Makes a new token valid at every member.
     pub async fn share_token(&self, token: &str) {
+        if let Node::Member(member) = self
+            && Tokens::is_simple(token)
+            && let Some(caller) = member.tokens.caller(token)
+        {
+            member.share_token(token, caller).await;
+        }
+    }
+
+    /// Makes a valid token void, here and at the members that answer.
+    pub async fn revoke_token(&self, token: &str) {
+        if self.tokens().caller(token).is_none() {
+            return;
+        }
+
+        self.tokens().adopt(token, Caller::Nobody);
         if let Node::Member(member) = self {
-            member.share_token(token).await;
+            member.share_token(token, Caller::Nobody).await;
         }
     }
 

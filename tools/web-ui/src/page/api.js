@@ -34,8 +34,11 @@ export async function call(name, request, signal) {
 
 export const hasToken = () => sessionStorage.getItem(TOKEN) !== null;
 
-// The reload drops all that the user has seen.
-export function logOut() {
+const LOGOUT_PATIENCE_MS = 5000;
+
+// The reload drops all that the user has seen. Without an answer, the token stays valid until it expires.
+export async function logOut() {
+  await call("logout", {}, AbortSignal.timeout(LOGOUT_PATIENCE_MS)).catch(() => {});
   sessionStorage.removeItem(TOKEN);
   location.reload();
 }
