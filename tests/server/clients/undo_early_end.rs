@@ -18,8 +18,12 @@ fn config_map(nth: usize) -> String {
 
 /// An undo of deleted objects that waits at its question. Its stdout is closed, as after Ctrl-C in a pipeline.
 async fn planned_undo(objects: usize) -> (Server, Client, Child) {
+    planned_undo_of(&Vec::from_iter((0..objects).map(config_map))).await
+}
+
+async fn planned_undo_of(objects: &[String]) -> (Server, Client, Child) {
     let (server, mut client) = connected().await;
-    for lines in Vec::from_iter((0..objects).map(config_map)).chunks(100) {
+    for lines in objects.chunks(100) {
         let puts =
             lines.iter().map(|line| line.split_once('=').unwrap()).map(|(key, value)| TxnOp::put(key, value, None));
         client.txn(Txn::new().and_then(Vec::from_iter(puts))).await.unwrap();
@@ -75,6 +79,21 @@ async fn a_transaction_without_an_answer_may_be_written() {
 
     let said = stderr_of(undo, 1);
     assert!(said.contains("wrote at least 0 of 2 keys") && said.contains(ADVICE), "{said}");
+}
+
+#[tokio::test]
+async fn the_retry_for_owners_after_a_lost_answer_takes_back_no_later_edit() {
+    let owned = |name: &str, owner: &str| {
+        let owners = format!(r#","ownerReferences":[{{"kind":"K","name":"{owner}","uid":"{owner}"}}]"#);
+        object(&format!("configmaps/shop/{name}"), &owners, "")
+    };
+    let (server, _, mut undo) = planned_undo_of(&[config_map(0), owned("b", "c0000"), owned("c", "b")]).await;
+    drop(server);
+    confirm(&mut undo);
+
+    let said = stderr_of(undo, 1);
+    let retry = said.lines().find(|line| line.contains("sternpost undo") && line.contains("shop/b")).expect(&said);
+    assert!(retry.contains(" --until 2") && retry.contains("Z --changed"), "{said}");
 }
 
 #[tokio::test]

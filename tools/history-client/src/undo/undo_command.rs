@@ -1,5 +1,6 @@
 //! Spells an undo as a command for a shell. A command never covers more keys than it was made for.
 
+use jiff::Timestamp;
 use objects::escaped_line;
 use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, resource_name};
 use storage::shell::{self, quoted};
@@ -202,14 +203,14 @@ impl SuggestedRetry {
     }
 
     /// Gives the action's key alone the action's version again, unless it is edited after a revision. That is 0 after
-    /// a write without an answer.
+    /// a write without an answer, and the present time takes its place.
     pub(super) fn rewrite(registry: &KubeRegistry, action: &KeyAction, until: i64) -> Option<SuggestedRetry> {
         let to = action.valid_at;
-        let until = if until > 0 { format!(" --until {until}") } else { String::new() };
+        let until = if until > 0 { until.to_string() } else { format!("{:.0}", Timestamp::now()) };
         let flag = if action.deletes() { "--delete-new" } else { "--changed" };
         let is_unchecked = action.facts.is_opaque && !registry.folder(&action.key).is_empty();
         let force = if is_unchecked { " --force" } else { "" };
-        Some(SuggestedRetry::undo(UndoTarget::key(&action.key)?, format!(" --to {to}{until} {flag}{force}")))
+        Some(SuggestedRetry::undo(UndoTarget::key(&action.key)?, format!(" --to {to} --until {until} {flag}{force}")))
     }
 
     /// The command with further flags, each behind a space.
