@@ -1,5 +1,7 @@
 //! The batches that `history` lists with their commands, and the edits that an undo must tell from the work of programs.
 
+use etcd_client::PutOptions;
+
 use super::connected;
 use super::history::{object, write_all};
 use super::last_change::{answer_late, check, deleted, follow_advice, text};
@@ -30,6 +32,21 @@ async fn an_add_on_neither_buries_a_change_nor_takes_its_command() {
     assert!(told.lines().count() < 15 && !told.contains("links"), "{told}");
     assert_eq!(follow_advice(&server, &told), ["4..4 -n a", "154..154 -n a"]);
     assert!(text(&mut client, "configmaps/a/dns").await.contains(r#""spec":1"#));
+}
+
+#[tokio::test]
+async fn the_keys_of_a_revoked_lease_get_advice_and_no_command() {
+    let (server, mut client) = connected().await;
+    let lease = client.lease_grant(600, None).await.unwrap().id();
+    client.put("/locks/a", "me", Some(PutOptions::new().with_lease(lease))).await.unwrap();
+    assert!(!server.run("history --prefix /locks/").unwrap().contains("--leased"));
+    client.lease_revoke(lease).await.unwrap();
+
+    let told = server.run("history --prefix /locks/").unwrap();
+    assert!(told.contains("among them 1 deletion") && told.contains("`undo KEY --leased`"), "{told}");
+    assert!(!told.contains("sternpost undo"), "{told}");
+    check(&server, "/locks/a", 1, &["it had a lease"]);
+    check(&server, "/locks/a --leased", 0, &["comes back without one"]);
 }
 
 #[tokio::test]
