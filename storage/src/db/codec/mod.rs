@@ -37,6 +37,8 @@ pub(crate) use decoder::decode;
 pub(crate) use dictionary::DICTIONARY;
 pub(crate) use encoder::{Context, encode};
 
+use crate::model::fields::Fields;
+
 /// Longer values are not encoded. That bounds the memory that a wrong length can make the decoder take.
 pub(crate) const VALUE_BYTES_MAX: usize = 16 << 20;
 
@@ -45,3 +47,19 @@ const COPY_BYTES_MIN: usize = 4;
 const LONG: usize = 15;
 /// The bit of a distance that goes on in a varint.
 const FAR: usize = 1 << 15;
+
+/// Some bytes with which a compressed value begins: the literals of its first step, or else the start of its copy.
+pub(crate) fn first_bytes(steps: &[u8]) -> Option<&[u8]> {
+    let mut steps = Fields::new("history", steps);
+    let literals = usize::from(steps.u8().ok()? >> 4);
+    if literals == LONG {
+        steps.varint().ok()?;
+    }
+    if literals > 0 {
+        return steps.rest().get(..literals);
+    }
+
+    let distance = usize::from(u16::from_le_bytes(steps.array().ok()?));
+    let copy = DICTIONARY.get(DICTIONARY.len().checked_sub(distance)?..)?;
+    if distance < FAR { copy.get(..COPY_BYTES_MIN) } else { None }
+}

@@ -133,3 +133,12 @@ fn a_delta_is_little_more_than_the_changed_bytes() {
     let steps = encode(&value, &Context::of_version(&next), value.len()).unwrap();
     assert!(steps.len() <= 60 + 30, "{}", steps.len());
 }
+
+#[test]
+fn the_first_bytes_of_a_compressed_value_are_its_own() {
+    for seed in (1..400).step_by(2) {
+        let (value, _, steps) = encoded(seed);
+        let first = first_bytes(&steps).unwrap_or_default();
+        assert!(value.starts_with(first) && first.is_empty() == value.is_empty(), "seed {seed}");
+    }
+}

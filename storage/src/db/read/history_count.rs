@@ -3,6 +3,7 @@
 use std::ops::Bound;
 
 use crate::db::read::retention_target::{tombstone_bytes, version_bytes};
+use crate::db::read::successions::{Lookup, Succession};
 use crate::db::{DbReader, Version};
 use crate::model::error::Error;
 use crate::model::history::{KeptBytes, OldestRetained};
@@ -96,7 +97,8 @@ impl KeptHistoryCounter {
         at.main > upto && upto > behind && changes >= CHANGES_MAX
     }
 
-    /// Counts the next change. A corrupt row counts for nothing: the scrub reports it. Errors: `Io`.
+    /// Counts the next change. It needs its `lookup` unless it lies below its key's oldest retained revision. A corrupt
+    /// row counts for nothing: the scrub reports it. Errors: `Io`.
     pub(crate) fn add(
         &mut self,
         db: &DbReader,
@@ -104,12 +106,13 @@ impl KeptHistoryCounter {
         key: &[u8],
         at: RevisionPair,
         replaced: Replaced,
+        lookup: Lookup,
     ) -> Result<(), Error> {
         self.reach(at.main);
         self.stretch.changes += 1;
 
         let ended = match replaced {
-            Replaced::Unknown => db.ended_by(oldest_by_key, key, at),
+            Replaced::Unknown => lookup.and_then(|found| db.ended_by(oldest_by_key, key, at, found)),
             Replaced::Value(len) if at.main > oldest_by_key.complete_from(key) => {
                 Ok((KeptBytes { replaced: version_bytes(key, len), deleted: 0 }, 0))
             }
@@ -162,11 +165,12 @@ impl DbReader {
         let mut counter = KeptHistoryCounter::new(behind);
         let mut failure = None;
 
-        let walked = self.each_in_order(revision_range, false, &mut |at, key| {
+        let is_kept = |at: RevisionPair, key: &[u8]| at.main >= oldest_by_key.of(key);
+        let walked = self.each_succession(revision_range, &is_kept, &mut |at, key, lookup| {
             if counter.is_full_before(at) {
                 return false;
             }
-            failure = counter.add(self, oldest_by_key, key, at, Replaced::Unknown).err();
+            failure = counter.add(self, oldest_by_key, key, at, Replaced::Unknown, lookup).err();
             failure.is_none()
         });
         failure.map_or(Ok(()), Err)?;
@@ -200,13 +204,11 @@ impl DbReader {
         oldest_by_key: &OldestRetained,
         key: &[u8],
         at: RevisionPair,
+        found: Option<Succession>,
     ) -> Result<(KeptBytes, u64), Error> {
         let mut bytes = KeptBytes::default();
+        let Some(((_, change), previous)) = found else { return Ok((bytes, 0)) };
         let oldest_retained = oldest_by_key.of(key);
-        if at.main < oldest_retained {
-            return Ok((bytes, 0));
-        }
-        let Some(((_, change), previous)) = self.get_with_previous(key, at)? else { return Ok((bytes, 0)) };
         match change {
             Version::Tombstone => {
                 bytes.deleted = if at.main > oldest_retained { self.replaced_bytes(key, previous)? } else { 0 };

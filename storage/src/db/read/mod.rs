@@ -21,5 +21,6 @@ mod raw_rows;
 mod retention_target;
 pub(super) mod row_owner;
 pub(super) mod scan;
+pub(super) mod successions;
 pub(super) mod value_chunks;
 mod values;

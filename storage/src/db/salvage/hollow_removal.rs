@@ -103,13 +103,15 @@ fn take_out(txn: &DbTxn<'_>, before: &Meta, doomed: Vec<Doomed>) -> Result<Meta,
             txn.count.borrow_mut().subtract(RowCount::of_living_key(&layout::key_prefix(&key)));
         }
         let gone: Vec<RevisionPair> = gone.iter().rev().map(|version| version.at).collect();
-        index_rows::change(&mut index, &layout::key_prefix(&key), rows, &gone, iter::empty(), &mut Vec::new())?;
+        let mut edits = Vec::new();
+        index_rows::change(&mut edits, &layout::key_prefix(&key), rows, &gone, iter::empty())?;
+        index.edit_known(&mut edits)?;
         revision_pairs.extend(gone);
         // The row may be absent: the key may already be detached from this lease.
         attached.remove(&[&lease.to_be_bytes(), key.as_ref()].concat())?;
     }
     revision_pairs.sort_unstable();
-    revision_pairs.into_iter().try_for_each(|at| changes.remove_version(at))?;
+    changes.remove_versions(&revision_pairs)?;
     index.close(&mut meta.sums);
     changes.close(&mut meta.sums);
     attached.close(&mut meta.sums);

@@ -5,6 +5,7 @@ use redb::ReadableTable;
 use super::access_rows;
 use super::kept_history::KeptHistory;
 use super::layout;
+use super::sorted_edits::is_batch;
 use super::tables::{Sums, TableId};
 use super::transaction::{DbTxn, Rows};
 use crate::db::file::errors::InTable;
@@ -60,11 +61,17 @@ fn write_leases(txn: &DbTxn<'_>, sums: &mut Sums, memtable: &MemtableData) -> Re
 
 fn write_lease_keys(txn: &DbTxn<'_>, sums: &mut Sums, memtable: &MemtableData) -> Result<(), Error> {
     let mut table = Rows::open(txn, TableId::LeaseKeys, sums)?;
+    let mut edits = Vec::new();
     for ((id, user_key), attached) in &memtable.lease_keys {
-        let mut key = id.0.to_be_bytes().to_vec();
-        key.extend_from_slice(user_key);
-        put_or_remove(&mut table, &key, *attached)?;
+        let key = [id.0.to_be_bytes().as_slice(), user_key].concat();
+        // Negative ids come first in the memtable, and last in the table.
+        if is_batch(&edits) || edits.last().is_some_and(|(last, _)| *last > key) {
+            table.edit(&mut edits)?;
+        }
+        let row = if *attached { Some(layout::seal(&key, |_| ())) } else { None };
+        edits.push((key, row));
     }
+    table.edit(&mut edits)?;
     table.close(sums);
     Ok(())
 }

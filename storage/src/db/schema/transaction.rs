@@ -12,12 +12,16 @@ use crate::db::schema::layout;
 use crate::db::schema::layout::Row;
 use crate::db::schema::meta::Meta;
 use crate::db::schema::row_count::RowCount;
-use crate::db::schema::sorted_insert;
+use crate::db::schema::row_cursor::RowCursor;
+use crate::db::schema::sorted_edits::{self, Edit};
 use crate::db::schema::tables::{KEPT_INDEX, Sum, Sums, TableId};
 use crate::db::schema::value_files::UsedValueFiles;
 use crate::model::error::Error;
 use crate::model::types::RevisionPair;
 use crate::wal::ValueFiles;
+
+/// The bytes of stored rows that are read before they are removed. Their pages must still be in the cache then.
+const REMOVAL_BYTES: usize = 1 << 20;
 
 /// A table open for writing.
 pub(crate) struct Rows<'t> {
@@ -40,15 +44,39 @@ impl<'t> Rows<'t> {
         Ok(Rows { id: TableId::Index, table, sum: Sum::default(), txn })
     }
 
+    /// A cursor for reading, which must be dropped before the next write.
+    pub(crate) fn cursor(&self) -> RowCursor<'_, Table<'t, &'static [u8], &'static [u8]>> {
+        RowCursor::new(&self.table, self.id.name())
+    }
+
     /// Writes a sealed row, over an older one if there is one.
     pub(crate) fn put(&mut self, key: &[u8], row: &[u8]) -> Result<(), Error> {
         let old = self.table.insert(key, row).in_table(self.id.name())?;
-        self.sum.add(self.id, key, row);
-        let old = old.as_ref().map(|old| layout::as_written(key, old.value()));
-        if let Some(old) = &old {
-            self.sum.subtract(self.id, key, old);
-        }
-        self.txn.changed(self.id, key, old.as_deref(), Some(row));
+        self.txn.count_edit(self.id, &mut self.sum, key, old.as_ref().map(|old| old.value()), Some(row));
+        Ok(())
+    }
+
+    /// Makes edits that are in ascending order, and empties the list. A row to remove may be missing.
+    pub(crate) fn edit(&mut self, edits: &mut Vec<Edit>) -> Result<(), Error> {
+        self.edit_with(edits, |_| Ok(()))
+    }
+
+    /// The same, but a row to remove must exist, because it was read before.
+    pub(crate) fn edit_known(&mut self, edits: &mut Vec<Edit>) -> Result<(), Error> {
+        let name = self.id.name();
+        self.edit_with(edits, |key| Err(layout::missing(name, key)))
+    }
+
+    fn edit_with(&mut self, edits: &mut Vec<Edit>, missing: impl Fn(&[u8]) -> Result<(), Error>) -> Result<(), Error> {
+        let Rows { id, table, sum, txn } = self;
+        sorted_edits::edit_sorted(table, id.name(), edits, &mut |(key, new), old| {
+            if old.is_none() && new.is_none() {
+                return missing(key);
+            }
+            txn.count_edit(*id, sum, key, old, new.as_deref());
+            Ok(())
+        })?;
+        edits.clear();
         Ok(())
     }
 
@@ -63,36 +91,18 @@ impl<'t> Rows<'t> {
         rows.first().map_or(Ok(()), |(first, _)| self.insert_run(Bound::Included(first), rows))
     }
 
-    /// The same for new rows that may belong anywhere.
-    pub(crate) fn insert_sorted(&mut self, rows: &[Row]) -> Result<(), Error> {
-        sorted_insert::insert_sorted(&mut self.table, self.id.name(), rows)?;
-        self.count_new(rows);
-        Ok(())
-    }
-
     fn insert_run(&mut self, behind: Bound<&[u8]>, rows: &[Row]) -> Result<(), Error> {
-        sorted_insert::insert_adjacent(&mut self.table, self.id.name(), behind, rows)?;
-        self.count_new(rows);
+        let rows = rows.iter().map(|(key, row)| (key.as_slice(), row.as_slice()));
+        sorted_edits::insert_adjacent(&mut self.table, self.id.name(), behind, rows.clone())?;
+        rows.for_each(|(key, row)| self.txn.count_edit(self.id, &mut self.sum, key, None, Some(row)));
         Ok(())
-    }
-
-    fn count_new(&mut self, rows: &[Row]) {
-        for (key, row) in rows {
-            self.sum.add(self.id, key, row);
-            self.txn.changed(self.id, key, None, Some(row));
-        }
     }
 
     /// Removes a row; false if there is none.
     pub(crate) fn remove(&mut self, key: &[u8]) -> Result<bool, Error> {
-        let Rows { id, table, sum, txn } = self;
-        let old = table.remove(key).in_table(id.name())?;
-        if let Some(old) = &old {
-            let old = layout::as_written(key, old.value());
-            sum.subtract(*id, key, &old);
-            txn.changed(*id, key, Some(&old), None);
-        }
-        Ok(old.is_some())
+        let Some(old) = self.table.remove(key).in_table(self.id.name())? else { return Ok(false) };
+        self.txn.count_edit(self.id, &mut self.sum, key, Some(old.value()), None);
+        Ok(true)
     }
 
     /// Removes a row that must exist, because another row refers to it.
@@ -100,22 +110,46 @@ impl<'t> Rows<'t> {
         if self.remove(key)? { Ok(()) } else { Err(layout::missing(self.id.name(), key)) }
     }
 
-    /// Removes a version from `changes`, however many rows it has. Errors: `Corrupt` if one is missing.
-    pub(crate) fn remove_version(&mut self, at: RevisionPair) -> Result<(), Error> {
-        let row_key = layout::change_key(at);
-        let last = layout::chunk_key(at, u32::MAX);
-        let Rows { id, table, sum, txn } = self;
-        let mut chain = ChunkCheck::default();
-        let range = row_key.as_slice()..=last.as_slice();
-        for row in table.extract_from_if::<&[u8], _>(range, |_, _| true).in_table(id.name())? {
-            let (key, row) = row.in_table(id.name())?;
-            // A corrupt version can no longer be read, but the sums must lose what they once gained.
-            let row = layout::as_written(key.value(), row.value());
-            chain.pass(key.value(), &row)?;
-            sum.subtract(*id, key.value(), &row);
-            txn.changed(*id, key.value(), Some(&row), None);
+    /// Removes versions (ascending) from `changes`, however many rows each has. Errors: `Corrupt` if one is missing.
+    pub(crate) fn remove_versions(&mut self, versions: &[RevisionPair]) -> Result<(), Error> {
+        self.replace_versions(versions.iter().map(|at| (*at, Vec::new())))
+    }
+
+    /// The same, and stores new rows for each version.
+    pub(crate) fn replace_versions(
+        &mut self,
+        versions: impl Iterator<Item = (RevisionPair, Vec<Row>)>,
+    ) -> Result<(), Error> {
+        let mut versions = versions.peekable();
+        let mut edits = Vec::new();
+        while versions.peek().is_some() {
+            let mut stored = self.cursor();
+            let mut bytes = 0;
+            while bytes < REMOVAL_BYTES
+                && !sorted_edits::is_batch(&edits)
+                && let Some((at, new_rows)) = versions.next()
+            {
+                // The rows of a version are numbered, so the new ones overwrite the first of the stored ones.
+                let mut new_rows = new_rows.into_iter().map(|(key, row)| (key, Some(row)));
+                let mut chain = ChunkCheck::default();
+                let row_key = layout::change_key(at);
+                stored.skip_to(&row_key)?;
+                while let Some((key, row)) = stored.next_with(&row_key)? {
+                    chain.pass(key.value(), &layout::as_written(key.value(), row.value()))?;
+                    bytes += row.value().len();
+                    edits.push(new_rows.next().unwrap_or_else(|| (key.value().to_vec(), None)));
+                }
+                if chain.is_empty() {
+                    return Err(layout::missing(self.id.name(), &row_key));
+                }
+                chain.end()?;
+                edits.extend(new_rows);
+            }
+
+            drop(stored);
+            self.edit_known(&mut edits)?;
         }
-        if chain.is_empty() { Err(layout::missing(id.name(), &row_key)) } else { chain.end() }
+        Ok(())
     }
 
     /// Stores the new count and sum in `sums`.
@@ -160,6 +194,15 @@ impl<'a> DbTxn<'a> {
     pub(crate) fn unseen(redb: &'a WriteTransaction) -> DbTxn<'a> {
         let encoded = EncodedBytes::NONE.into();
         DbTxn { redb, scrub: None, used_files: RefCell::default(), encoded, count: RefCell::default() }
+    }
+
+    /// Like `changed`, and updates the table's sum.
+    fn count_edit(&self, table: TableId, sum: &mut Sum, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
+        // A corrupt row can no longer be read, but the sums must lose what they once gained.
+        let old = old.map(|old| layout::as_written(key, old));
+        old.iter().for_each(|old| sum.subtract(table, key, old));
+        new.iter().for_each(|new| sum.add(table, key, new));
+        self.changed(table, key, old.as_deref(), new);
     }
 
     /// A row was written, replaced or removed.

@@ -139,7 +139,7 @@ fn mixed(fs: &Arc<dyn FileSystem>, old: impl Fn(i64) -> bool) -> Db {
         let mut meta = *before;
         let mut table = transaction::Rows::open(txn, TableId::Changes, &meta.sums)?;
         for change in changes.iter().filter(|change| old(change.at.main.0)) {
-            table.remove_version(change.at)?;
+            table.remove_versions(&[change.at])?;
             let place = layout::change_key(change.at);
             table.put(&place, &layout::change_row(&place, change))?;
         }
@@ -169,7 +169,7 @@ fn scrub(db: &Db) -> Result<u64, Error> {
 /// All changes, oldest first.
 fn read_backwards(reader: &DbReader, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
     let (mut backward, mut changes) = (BackwardReader::new(RevisionPair::MAX), Vec::new());
-    while backward.step(reader, max_bytes, |_| Ok(true), |change| changes.insert(0, Arc::new(change.clone())))? {}
+    while backward.step(reader, max_bytes, |_| Ok(true), |change| changes.insert(0, Arc::new(change.to_change())))? {}
     Ok(changes)
 }
 

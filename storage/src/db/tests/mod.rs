@@ -28,6 +28,7 @@ mod redb_behaviour;
 mod refusals;
 mod row_count;
 mod scrubbing;
+mod sorted_edits;
 mod sweeping;
 
 use disk::MemoryDisk;

@@ -14,6 +14,7 @@ use super::encoded_value::EncodedValue;
 use super::sweep;
 use crate::db::read::decoding::CHAIN_MAX;
 use crate::db::read::history_count::{CountedStretch, KeptHistoryCounter, Replaced};
+use crate::db::read::successions::Succession;
 use crate::db::schema::layout::{self, Row};
 use crate::db::schema::meta::Meta;
 use crate::db::schema::tables::TableId;
@@ -24,7 +25,8 @@ use crate::model::error::Error;
 use crate::model::history::OldestRetained;
 use crate::model::types::{Revision, RevisionPair};
 
-/// A step ends when it has read this many bytes of keys and values, so that a flush does not wait long for it.
+/// A step ends when it has read this many bytes of keys and values, so that a flush does not wait long for it. The
+/// sweep then finds most of these pages in the cache.
 const STEP_BYTES: u64 = 64 << 20;
 
 /// The deltas of one step, before they are written.
@@ -111,13 +113,10 @@ impl Deltas {
     }
 
     /// Writes the rows. No commit may lie between the plan and this. Returns the new `meta`, which is not written yet.
-    fn write(&self, txn: &DbTxn<'_>, before: &Meta) -> Result<Meta, Error> {
+    fn write(self, txn: &DbTxn<'_>, before: &Meta) -> Result<Meta, Error> {
         let mut meta = *before;
         let mut changes = Rows::open(txn, TableId::Changes, &before.sums)?;
-        for (at, rows) in &self.rows {
-            changes.remove_version(*at)?;
-            rows.iter().try_for_each(|(key, row)| changes.put(key, row))?;
-        }
+        changes.replace_versions(self.rows.into_iter())?;
         changes.close(&mut meta.sums);
         meta.compression.deltas_upto = self.reached;
         Ok(meta)
@@ -138,7 +137,8 @@ impl Deltas {
         let mut changes = 0;
         let mut failure = None;
 
-        let is_done = db.each_in_order(revision_range, false, &mut |at, key| {
+        let is_kept = |at: RevisionPair, key: &[u8]| at.main >= oldest_by_key.of(key);
+        let is_done = db.each_succession(revision_range, &is_kept, &mut |at, key, lookup| {
             if at.main > self.reached && (changes >= changes_max || self.read_bytes >= STEP_BYTES) {
                 return false;
             }
@@ -146,20 +146,19 @@ impl Deltas {
                 self.counted.push(counter.cut());
             }
 
-            let mut replaced = Ok(Replaced::Unknown);
+            let mut replaced = Replaced::Unknown;
             if at.main > behind {
                 changes += 1;
                 self.reached = at.main;
                 self.read_bytes += key.len() as u64;
-                if at.main > oldest_by_key.of(key) {
-                    replaced = self.add(db, key, at);
+                // The versions of a corrupt row stay whole, and the scrub reports it.
+                if let Ok(Some(succession)) = &lookup
+                    && at.main > oldest_by_key.of(key)
+                {
+                    replaced = self.add(db, key, at, succession);
                 }
             }
-            // The versions of a corrupt row stay whole, and the scrub reports it.
-            if matches!(replaced, Err(Error::Corrupt { .. })) {
-                replaced = Ok(Replaced::Unknown);
-            }
-            failure = replaced.and_then(|replaced| counter.add(db, oldest_by_key, key, at, replaced)).err();
+            failure = counter.add(db, oldest_by_key, key, at, replaced, lookup).err();
             failure.is_none()
         })?;
         failure.map_or(Ok(()), Err)?;
@@ -176,48 +175,52 @@ impl Deltas {
 
     /// Adds the delta of the version that the change at `next` replaced, if it is worth one. The returned length is
     /// that of its value from this step on.
-    fn add(&mut self, db: &DbReader, key: &[u8], next: RevisionPair) -> Result<Replaced, Error> {
-        let Some(((_, change), previous)) = db.get_with_previous(key, next)? else { return Ok(Replaced::Unknown) };
-        if matches!(change, Version::Put { version, .. } if version == 1 || !layout::begins_row(&change)) {
+    fn add(&mut self, db: &DbReader, key: &[u8], next: RevisionPair, ((_, change), previous): &Succession) -> Replaced {
+        if matches!(change, Version::Put { version, .. } if *version == 1 || !layout::begins_row(change)) {
             self.ending_no_row.push(next);
         }
 
-        let (at, version, replaced) = match (&change, previous) {
-            (Version::Put { version: 1, .. }, _) => return Ok(Replaced::Nothing),
-            (_, Some((at, Version::Put { version, value, .. }))) if at.main < next.main => (at, version, value),
-            _ => return Ok(Replaced::Unknown),
+        let (at, version, replaced) = match (change, previous) {
+            (Version::Put { version: 1, value, .. }, _) => {
+                if let IndexValue::InChanges(len) = value {
+                    self.read_bytes += len;
+                }
+                return Replaced::Nothing;
+            }
+            (_, Some((at, Version::Put { version, value, .. }))) if at.main < next.main => (*at, *version, value),
+            _ => return Replaced::Unknown,
         };
-        let (len, encoding) = match (replaced, &change) {
-            (IndexValue::Inline(value), Version::Tombstone) => return Ok(Replaced::Deleted(value.len() as u64)),
-            (IndexValue::Inline(value), Version::Put { .. }) => return Ok(Replaced::Value(value.len() as u64)),
-            (IndexValue::InChanges(len), _) => (len, db.encoding_at(at)),
+        let (len, encoding) = match (replaced, change) {
+            (IndexValue::Inline(value), Version::Tombstone) => return Replaced::Deleted(value.len() as u64),
+            (IndexValue::Inline(value), Version::Put { .. }) => return Replaced::Value(value.len() as u64),
+            (IndexValue::InChanges(len), _) => (*len, db.encoding_at(at)),
         };
         // A value that cannot be read stays as it is: the scrub reports it.
-        let Ok(encoding) = encoding else { return Ok(Replaced::Unknown) };
+        let Ok(encoding) = encoding else { return Replaced::Unknown };
 
         let stored_len = encoding.map_or(len, |encoding| encoding.steps_len);
         let next_len = match change {
-            Version::Tombstone => return Ok(Replaced::Deleted(stored_len)),
+            Version::Tombstone => return Replaced::Deleted(stored_len),
             Version::Put { version: next, value: IndexValue::InChanges(len), .. } if next - 1 == version => len,
-            Version::Put { .. } => return Ok(Replaced::Value(stored_len)),
+            Version::Put { .. } => return Replaced::Value(stored_len),
         };
 
         // A version that stays whole ends the chain of the versions before it.
         let stays_whole = version.cast_unsigned().is_multiple_of(small!(CHAIN_MAX as u64 + 1, 4));
         if stays_whole || encoding.is_some_and(|encoding| encoding.next.is_some()) {
-            return Ok(Replaced::Value(stored_len));
+            return Replaced::Value(stored_len);
         }
 
         self.read_bytes += len + next_len;
-        let (Ok(value), Ok(next_value)) = (db.value(at), db.value(next)) else { return Ok(Replaced::Unknown) };
+        let (Ok(value), Ok(next_value)) = (db.value(at), db.value(next)) else { return Replaced::Unknown };
         let replaced_len = usize::try_from(stored_len).unwrap_or(value.len());
         let Some(delta) = EncodedValue::delta(&value, replaced_len, next, &next_value) else {
-            return Ok(Replaced::Value(stored_len));
+            return Replaced::Value(stored_len);
         };
         let mut rows = Vec::new();
         let mut page = Page::EMPTY;
         change_rows::push_encoded(at, key, &delta, &mut page, &mut rows);
         self.rows.push((at, rows));
-        Ok(Replaced::Value(delta.encoding.steps_len))
+        Replaced::Value(delta.encoding.steps_len)
     }
 }

@@ -6,10 +6,9 @@
 use redb::ReadableTable;
 
 use super::index_rows::KeyRow;
-use crate::db::file::errors::InTable;
 use crate::db::read::old_versions::VersionSummary;
-use crate::db::read::scan::SEEK_AFTER_ROWS;
 use crate::db::schema::layout;
+use crate::db::schema::row_cursor::RowCursor;
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
 
@@ -87,29 +86,22 @@ impl KeyVersions {
     /// Looks a key up in `index`, and lists at most `older_max` of its older versions. It skips the rows above
     /// `compacted`, with a seek if there are many, so the cost depends on the number of versions that can be dropped.
     pub(super) fn find(
-        table: &impl ReadableTable<&'static [u8], &'static [u8]>,
+        rows: &mut RowCursor<'_, impl ReadableTable<&'static [u8], &'static [u8]>>,
         prefix: &[u8],
         compacted: Revision,
         older_max: usize,
     ) -> Result<KeyVersions, Error> {
-        let end = layout::after_key(prefix);
-        let mut rows = table.range::<&[u8]>(prefix..end.as_slice()).in_table("index")?;
         let mut found = KeyVersions { is_complete: true, ..KeyVersions::default() };
-        let mut rows_skipped = 0;
+        rows.skip_to(prefix)?;
 
-        while let Some(row) = rows.next() {
-            let (key, value) = row.in_table("index")?;
+        while let Some((key, value)) = rows.next_with(prefix)? {
             let (_, oldest) = layout::split_index_key(key.value())?;
             if found.newest.is_some() && oldest.main > compacted {
                 if compacted < Revision(0) {
                     // Nothing can be dropped, and a negative revision has no key to seek to.
                     break;
                 }
-                rows_skipped += 1;
-                if rows_skipped == SEEK_AFTER_ROWS {
-                    let start = layout::index_key(prefix, RevisionPair::last_of(compacted));
-                    rows = table.range::<&[u8]>(start.as_slice()..end.as_slice()).in_table("index")?;
-                }
+                rows.skip_to(&layout::index_key(prefix, RevisionPair::last_of(compacted)))?;
                 continue;
             }
 

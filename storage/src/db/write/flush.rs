@@ -8,11 +8,13 @@
 //!
 //! redb writes each changed page once per commit. So larger memtables, and a cache that fits all dirty pages, write
 //! less per put. Old versions are scattered in `changes`, so a dropped version often costs a page of its own.
+//! Keys that lie close together are read with one cursor, and their pages are built anew (`schema/sorted_edits.rs`).
 //! `benches/README.md` has the bytes written, in the row `written-2m`.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use redb::ReadableTable;
 
 use super::change_rows::Page;
 use super::drop_plan::{DropPlan, KeyVersions};
@@ -23,7 +25,9 @@ use crate::db::schema::kept_index::IndexTables;
 use crate::db::schema::layout::{self, Row};
 use crate::db::schema::meta::Meta;
 use crate::db::schema::row_count::RowCount;
+use crate::db::schema::row_cursor::RowCursor;
 use crate::db::schema::small_tables;
+use crate::db::schema::sorted_edits::{Edit, is_batch};
 use crate::db::schema::tables::TableId;
 use crate::db::schema::transaction::{DbTxn, Rows};
 use crate::db::{Feature, FlushReport, KeptHistory, Totals};
@@ -43,9 +47,6 @@ const DROPS_MIN: usize = 1024;
 
 /// The bytes of rows in one append to `changes`. They are in memory twice, and redb's own write batch is larger.
 const APPEND_BYTES: usize = 512 << 10;
-
-/// The rows of `index` that wait in memory to be inserted together.
-const FULL_ROWS_MAX: usize = 1024;
 
 /// A revision below all versions, so that compacting at it drops nothing.
 const RETAIN_ALL: Revision = Revision(-1);
@@ -115,9 +116,9 @@ fn write_index(
     memtable: &MemtableData,
     oldest_retained: &OldestRetained,
 ) -> Result<(DroppedVersions, FlushReport), Error> {
+    let mut index = IndexTables::open(txn, meta)?;
     let mut writer = IndexWriter {
-        index: IndexTables::open(txn, meta)?,
-        full_rows: Vec::new(),
+        edits: Vec::new(),
         totals: meta.totals,
         living: RowCount::default(),
         drops_left: drops_max(memtable),
@@ -125,12 +126,21 @@ fn write_index(
         report: FlushReport::default(),
     };
 
-    for (key, changes) in &memtable.keys {
-        writer.write_key(key, changes, oldest_retained.of(key).min(memtable.applied.compacted))?;
+    let mut keys = memtable.keys.iter().peekable();
+    while keys.peek().is_some() {
+        let mut rows = index.present.cursor();
+        while !is_batch(&writer.edits)
+            && let Some((key, changes)) = keys.next()
+        {
+            let compacted = oldest_retained.of(key).min(memtable.applied.compacted);
+            writer.write_key(&index, &mut rows, key, changes, compacted)?;
+        }
+
+        drop(rows);
+        index.present.edit_known(&mut writer.edits)?;
     }
 
-    let IndexWriter { mut index, full_rows, totals, living, dropped, report, .. } = writer;
-    index.present.insert_sorted(&full_rows)?;
+    let IndexWriter { totals, living, dropped, report, .. } = writer;
     txn.count.borrow_mut().add(living);
     meta.totals = totals;
     index.close(meta)?;
@@ -149,11 +159,7 @@ fn write_change_rows(
     let mut changes = Rows::open(txn, TableId::Changes, &meta.sums)?;
     dropped.removed.sort_unstable();
     dropped.skipped.sort_unstable();
-
-    // In ascending order, because neighbours share pages.
-    for at in dropped.removed {
-        changes.remove_version(at)?;
-    }
+    changes.remove_versions(&dropped.removed)?;
 
     let mut page = Page::last_of(&changes.table)?;
     let mut rows = Vec::new();
@@ -176,10 +182,9 @@ fn write_change_rows(
 }
 
 /// Writes `index` key by key, and adds up the effects.
-struct IndexWriter<'t> {
-    index: IndexTables<'t>,
-    /// New rows that will never grow, in ascending order. They are inserted together, which packs their pages.
-    full_rows: Vec<Row>,
+struct IndexWriter {
+    /// The edits that are still to be made, in ascending order.
+    edits: Vec<Edit>,
     totals: Totals,
     /// The space reserved for deleting the keys that were created, less that for the keys that were deleted.
     living: RowCount,
@@ -189,13 +194,20 @@ struct IndexWriter<'t> {
     report: FlushReport,
 }
 
-impl IndexWriter<'_> {
+impl IndexWriter {
     /// Adds the `changes` of a key to its rows, and drops what a compaction at `compacted` deletes.
-    fn write_key(&mut self, key: &Bytes, changes: &[Arc<Change>], compacted: Revision) -> Result<(), Error> {
+    fn write_key(
+        &mut self,
+        index: &IndexTables<'_>,
+        rows: &mut RowCursor<'_, impl ReadableTable<&'static [u8], &'static [u8]>>,
+        key: &Bytes,
+        changes: &[Arc<Change>],
+        compacted: Revision,
+    ) -> Result<(), Error> {
         let prefix = layout::key_prefix(key);
-        let in_db = KeyVersions::find(&self.index.present.table, &prefix, compacted, self.drops_left)?;
+        let in_db = KeyVersions::find(rows, &prefix, compacted, self.drops_left)?;
         let in_memtable: Vec<VersionSummary> = changes.iter().map(|change| VersionSummary::of(change)).collect();
-        let plan = DropPlan::new(&in_memtable, &in_db, compacted, || self.index.has_kept_rows(&prefix))?;
+        let plan = DropPlan::new(&in_memtable, &in_db, compacted, || index.has_kept_rows(&prefix))?;
 
         let newest = in_memtable.last().copied();
         self.count_bytes(key, in_db.newest, newest, &plan);
@@ -205,10 +217,7 @@ impl IndexWriter<'_> {
         gone.sort_unstable();
         let stays = |change: &&Arc<Change>| plan.write.binary_search_by_key(&change.at, |version| version.at).is_ok();
         let added = changes.iter().filter(stays).map(|change| layout::version_at(change));
-        index_rows::change(&mut self.index.present, &prefix, in_db.rows, &gone, added, &mut self.full_rows)?;
-        if self.full_rows.len() >= small!(FULL_ROWS_MAX, 20) {
-            self.index.present.insert_sorted(&std::mem::take(&mut self.full_rows))?;
-        }
+        index_rows::change(&mut self.edits, &prefix, in_db.rows, &gone, added)?;
 
         self.drops_left = self.drops_left.saturating_sub(plan.remove.len());
         self.dropped.removed.extend(gone);

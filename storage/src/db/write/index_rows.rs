@@ -3,25 +3,23 @@
 //! A row contains a run of the key's versions. So removing a version replaces its row, and the row is deleted with its
 //! last version. A new version joins the key's newest row, unless `layout::begins_row` starts another.
 
-use crate::db::Version;
-use crate::db::schema::layout::{self, Row, VersionAt};
+use crate::db::schema::layout::{self, VersionAt};
+use crate::db::schema::sorted_edits::Edit;
 use crate::db::schema::tables::TableId;
-use crate::db::schema::transaction::Rows;
 use crate::model::error::Error;
 use crate::model::types::RevisionPair;
 
 /// Removes the versions `gone` (ascending) from the key with this prefix, and appends `added` (oldest first).
 ///
 /// `rows` are the stored rows that this affects, newest first. If versions are added, they must include the key's
-/// newest row. New rows that will never grow are left in `full_rows`, for the caller to pack.
-/// Errors: `Corrupt` if a version in `gone` is in none of the rows; `Io`.
+/// newest row. The edits are added in the order of the table, for the caller to make.
+/// Errors: `Corrupt` if a version in `gone` is in none of the rows.
 pub(crate) fn change(
-    index: &mut Rows<'_>,
+    edits: &mut Vec<Edit>,
     prefix: &[u8],
     mut rows: Vec<KeyRow>,
     gone: &[RevisionPair],
     added: impl Iterator<Item = VersionAt>,
-    full_rows: &mut Vec<Row>,
 ) -> Result<(), Error> {
     if let Some(first) = gone.first() {
         let removed: usize = rows.iter_mut().map(|row| row.remove(gone)).sum();
@@ -44,25 +42,16 @@ pub(crate) fn change(
     }
 
     // Newest first is the order of the table.
-    if let Some(growing) = new_rows.pop_if(|newest| !newest.ends_in_tombstone()) {
-        growing.write(index, prefix)?;
-    }
-    full_rows.extend(new_rows.iter().rev().filter_map(|row| row.encoded(prefix)));
-    rows.into_iter().try_for_each(|row| row.write(index, prefix))
+    new_rows.into_iter().rev().chain(rows).for_each(|row| row.write(edits, prefix));
+    Ok(())
 }
 
-/// Removes those of the versions `gone` (ascending) that lie in `rows`. Errors: `Corrupt`, `Io`.
-pub(crate) fn remove(
-    index: &mut Rows<'_>,
-    prefix: &[u8],
-    rows: Vec<KeyRow>,
-    gone: &[RevisionPair],
-) -> Result<(), Error> {
+/// Removes those of the versions `gone` (ascending) that lie in `rows`.
+pub(crate) fn remove(edits: &mut Vec<Edit>, prefix: &[u8], rows: Vec<KeyRow>, gone: &[RevisionPair]) {
     for mut row in rows {
         row.remove(gone);
-        row.write(index, prefix)?;
+        row.write(edits, prefix);
     }
-    Ok(())
 }
 
 /// A decoded row of `index`, stored or about to be stored.
@@ -95,31 +84,23 @@ impl KeyRow {
     }
 
     /// Stores the row if it has changed, or deletes it if it has no version left.
-    fn write(self, index: &mut Rows<'_>, prefix: &[u8]) -> Result<(), Error> {
+    fn write(self, edits: &mut Vec<Edit>, prefix: &[u8]) {
         if !self.changed {
-            return Ok(());
+            return;
+        }
+
+        let oldest = self.versions.first().map(|(at, _)| *at);
+        if let Some(oldest) = oldest {
+            let key = layout::index_key(prefix, oldest);
+            let row = layout::index_row(&key, &self.versions);
+            edits.push((key, Some(row)));
         }
 
         // The row's key names its oldest version, so the row moves when that version is removed.
-        let oldest = self.versions.first().map(|(at, _)| *at);
         if let Some(stored_at) = self.stored_at
             && Some(stored_at) != oldest
         {
-            index.remove_known(&layout::index_key(prefix, stored_at))?;
+            edits.push((layout::index_key(prefix, stored_at), None));
         }
-
-        self.encoded(prefix).map_or(Ok(()), |(key, row)| index.put(&key, &row))
-    }
-
-    fn ends_in_tombstone(&self) -> bool {
-        matches!(self.versions.last(), Some((_, Version::Tombstone)))
-    }
-
-    /// The row with its key; `None` if it has no version.
-    fn encoded(&self, prefix: &[u8]) -> Option<Row> {
-        let (oldest, _) = self.versions.first()?;
-        let key = layout::index_key(prefix, *oldest);
-        let row = layout::index_row(&key, &self.versions);
-        Some((key, row))
     }
 }

@@ -2,17 +2,15 @@
 //!
 //! A move changes no row, so the sums, the counts and a running scrub do not learn of it.
 
-use std::ops::Bound;
-
 use redb::{ReadableTable, Table};
 
 use super::sweep::Visit;
 use crate::db::file::errors::InTable;
-use crate::db::read::scan::SEEK_AFTER_ROWS;
 use crate::db::schema::kept_index;
-use crate::db::schema::layout::{self, Row};
+use crate::db::schema::layout;
 use crate::db::schema::meta::Meta;
-use crate::db::schema::sorted_insert::{insert_sorted, long_run_rows};
+use crate::db::schema::row_cursor::RowCursor;
+use crate::db::schema::sorted_edits::{Edit, edit_sorted, long_run_rows};
 use crate::db::schema::tables::{KEPT_INDEX, TableId};
 use crate::db::schema::transaction::DbTxn;
 use crate::db::usage::scattered_bytes;
@@ -129,30 +127,19 @@ pub(super) fn move_ended(
 /// Finds the rows of `keys` (ascending) that have ended at `upto`. A key with a corrupt row keeps all its rows.
 fn find_ended(index: &IndexTable<'_>, keys: &[&[u8]], upto: Revision) -> Result<Moves, Error> {
     let mut moves = Moves::default();
-    let mut cursor = index.lower_bound(Bound::<&[u8]>::Unbounded).in_table("index")?;
-    let mut next = cursor.next().in_table("index")?;
-    // True while `next` is the row after the last one that moves.
+    let mut cursor = RowCursor::new(index, "index");
+    // True while the cursor is at the row after the last one that moves.
     let mut is_adjacent = false;
     let mut rows = Vec::new();
 
     for key in keys {
-        // Go to the row that a read at `upto` finds. The keys of one step are often neighbours.
+        // Go to the row that a read at `upto` finds.
         let prefix = layout::key_prefix(key);
-        let start = layout::index_key(&prefix, RevisionPair::last_of(upto));
-        let mut rows_skipped = 0;
-        while next.as_ref().is_some_and(|(key, _)| key.value() < start.as_slice()) {
-            if rows_skipped == SEEK_AFTER_ROWS {
-                cursor = index.lower_bound(Bound::Included(start.as_slice())).in_table("index")?;
-            }
-            next = cursor.next().in_table("index")?;
-            rows_skipped += 1;
-            is_adjacent = false;
-        }
+        is_adjacent &= cursor.skip_to(&layout::index_key(&prefix, RevisionPair::last_of(upto)))?;
 
         rows.clear();
-        while let Some(row) = next.take_if(|(key, _)| key.value().starts_with(&prefix)) {
+        while let Some(row) = cursor.next_with(&prefix)? {
             rows.push(row);
-            next = cursor.next().in_table("index")?;
         }
 
         // The first row has ended only if it deletes the key. The older ones have ended where it begins.
@@ -176,18 +163,18 @@ fn find_ended(index: &IndexTable<'_>, keys: &[&[u8]], upto: Revision) -> Result<
 
 /// Takes the rows of `moves` out of one table, and inserts them into the other.
 fn move_runs(moves: &Moves, from: &mut IndexTable<'_>, to: &mut IndexTable<'_>) -> Result<(), Error> {
-    let mut batch: Vec<Row> = Vec::new();
+    let mut batch: Vec<Edit> = Vec::new();
     let mut batch_bytes = 0;
     let mut rows_moved = 0;
     let mut insert = |key: &[u8], row: &[u8]| {
-        batch.push((key.to_vec(), row.to_vec()));
+        batch.push((key.to_vec(), Some(row.to_vec())));
         batch_bytes += key.len() + row.len();
         rows_moved += 1;
         if batch_bytes < BATCH_BYTES {
             return Ok(());
         }
         batch_bytes = 0;
-        insert_sorted(to, "index", &std::mem::take(&mut batch))
+        insert_new(to, &std::mem::take(&mut batch))
     };
 
     for run in &moves.runs {
@@ -211,7 +198,14 @@ fn move_runs(moves: &Moves, from: &mut IndexTable<'_>, to: &mut IndexTable<'_>) 
     if rows_moved != moves.rows {
         return Err(Error::corrupt("index", format!("a lookup finds {rows_moved} of {} rows", moves.rows)));
     }
-    insert_sorted(to, "index", &batch)
+    insert_new(to, &batch)
+}
+
+/// Errors: `Corrupt` if the table has one of the rows already; `Io`.
+fn insert_new(table: &mut IndexTable<'_>, rows: &[Edit]) -> Result<(), Error> {
+    edit_sorted(table, "index", rows, &mut |(key, _), old| {
+        old.map_or(Ok(()), |_| Err(layout::out_of_order("index", key)))
+    })
 }
 
 impl Db {

@@ -124,7 +124,7 @@ impl Db {
             let mut meta = *before;
             if step.is_changed {
                 let mut changes = Rows::open(txn, TableId::Changes, &before.sums)?;
-                step.revision_pairs.iter().try_for_each(|at| changes.remove_version(*at))?;
+                changes.remove_versions(&step.revision_pairs)?;
                 changes.insert_between(&step.rows)?;
                 changes.close(&mut meta.sums);
             }

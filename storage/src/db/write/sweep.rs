@@ -47,8 +47,6 @@
 //!
 //! A flush applies the same rule to the keys that it writes anyway (`drop_plan.rs`), so the sweep often finds less.
 
-use std::collections::BTreeMap;
-
 use redb::ReadableTable;
 
 use super::index_rows::{self, KeyRow};
@@ -59,6 +57,8 @@ use crate::db::read::row_owner::RowOwner;
 use crate::db::schema::kept_index::IndexTables;
 use crate::db::schema::layout;
 use crate::db::schema::meta::Meta;
+use crate::db::schema::row_cursor::RowCursor;
+use crate::db::schema::sorted_edits::is_batch;
 use crate::db::schema::tables::TableId;
 use crate::db::schema::transaction::{DbTxn, Rows};
 use crate::db::{Db, KeptHistory, SweepReport};
@@ -197,9 +197,12 @@ fn retire(
     kept.retire_cursor = kept.retire_cursor.max(reached);
     kept.write(txn.redb)?;
 
+    // The rows that earlier changes have ended were moved when the pass first came by.
+    let (_, unmoved) = swept.visits.split_at(swept.visits.partition_point(|visit| visit.at.main < meta.moved_upto));
+
     // Reads below `moved_upto` search `kept_index` too, so it must rise in the commit that moves the rows.
     meta.moved_upto = meta.moved_upto.max(reached);
-    move_rows::move_ended(txn, meta, &swept.visits, reached, moves)?;
+    move_rows::move_ended(txn, meta, unmoved, reached, moves)?;
     Ok(swept.report)
 }
 
@@ -242,8 +245,8 @@ impl Db {
 /// Runs one step of any pass: reads the next versions from `changes`, and deletes the garbage of their keys. Updates
 /// the sizes and checksums in `meta`. The caller stores the cursor.
 ///
-/// Each table loses its rows in key order. So a commit changes each page once, however many rows the page loses, and a
-/// page that has left redb's cache is not read and written again.
+/// Each table loses its rows in key order, and neighbours together (`schema/sorted_edits.rs`). So a commit changes each
+/// page once, and a page that has left redb's cache is not read and written again.
 fn run(txn: &DbTxn<'_>, meta: &mut Meta, pass: &Pass<'_>) -> Result<Swept, Error> {
     let mut index = IndexTables::open(txn, meta)?;
     let mut changes = Rows::open(txn, TableId::Changes, &meta.sums)?;
@@ -256,38 +259,20 @@ fn run(txn: &DbTxn<'_>, meta: &mut Meta, pass: &Pass<'_>) -> Result<Swept, Error
 
     // A key's newest visit at or below its C decides: it replaces the key's other visits, and whatever earlier steps
     // have left of the key.
-    let mut newest_by_key: BTreeMap<&[u8], (&Visit, Revision)> = BTreeMap::new();
-    for visit in &visits {
+    let mut newest_by_key: Vec<(&Visit, Revision)> = Vec::new();
+    for visit in visits.iter().rev() {
         if let Some(compacted) = pass.compacted_for(&visit.key)
             && visit.at.main <= compacted
         {
-            newest_by_key.insert(&visit.key, (visit, compacted));
+            newest_by_key.push((visit, compacted));
         }
     }
+    newest_by_key.sort_by_key(|(visit, _)| visit.key.as_slice());
+    newest_by_key.dedup_by_key(|(visit, _)| visit.key.as_slice());
 
-    // Delete the garbage from `index`.
-    let mut removed = Vec::new();
-    for (visit, compacted) in newest_by_key.into_values() {
-        let prefix = layout::key_prefix(&visit.key);
-        let garbage = find_garbage(&index, &prefix, visit, compacted, pass)?;
-        for version in &garbage.versions {
-            let bytes = visit.key.len() as u64 + version.value_bytes;
-            meta.totals.dead_bytes = meta.totals.dead_bytes.saturating_sub(bytes);
-        }
-
-        let mut gone: Vec<RevisionPair> = garbage.versions.iter().map(|version| version.at).collect();
-        gone.sort_unstable();
-        for (table, rows) in std::iter::once(&mut index.present).chain(&mut index.kept).zip(garbage.rows) {
-            index_rows::remove(table, &prefix, rows, &gone)?;
-        }
-        removed.extend(gone);
-    }
-
-    // Delete the same versions from `changes`.
+    let mut removed = remove_from_index(&mut index, meta, &newest_by_key, pass)?;
     removed.sort_unstable();
-    for at in &removed {
-        changes.remove_version(*at)?;
-    }
+    changes.remove_versions(&removed)?;
 
     let report = SweepReport { rows_visited: visits.len() as u64, versions_dropped: removed.len() as u64, done };
     index.close(meta)?;
@@ -297,6 +282,45 @@ fn run(txn: &DbTxn<'_>, meta: &mut Meta, pass: &Pass<'_>) -> Result<Swept, Error
     let next = if done { upto } else { last.map_or(upto, Revision::next) };
     let cursor = pass.cursor.max(RevisionPair { main: next, sub: 0 });
     Ok(Swept { cursor, visits, report })
+}
+
+/// Deletes the garbage of these keys (ascending, each with its C) from `index`. Returns the deleted versions.
+fn remove_from_index(
+    index: &mut IndexTables<'_>,
+    meta: &mut Meta,
+    keys: &[(&Visit, Revision)],
+    pass: &Pass<'_>,
+) -> Result<Vec<RevisionPair>, Error> {
+    let mut removed = Vec::new();
+    let mut edits = [Vec::new(), Vec::new()];
+    let mut keys = keys.iter().peekable();
+
+    while keys.peek().is_some() {
+        let mut cursors: Vec<_> = index.tables().map(|table| RowCursor::new(table, "index")).collect();
+        while !edits.iter().any(|edits| is_batch(edits))
+            && let Some((visit, compacted)) = keys.next()
+        {
+            let prefix = layout::key_prefix(&visit.key);
+            let garbage = find_garbage(&mut cursors, &prefix, visit, *compacted, pass)?;
+            for version in &garbage.versions {
+                let bytes = visit.key.len() as u64 + version.value_bytes;
+                meta.totals.dead_bytes = meta.totals.dead_bytes.saturating_sub(bytes);
+            }
+
+            let mut gone: Vec<RevisionPair> = garbage.versions.iter().map(|version| version.at).collect();
+            gone.sort_unstable();
+            for (edits, rows) in edits.iter_mut().zip(garbage.rows) {
+                index_rows::remove(edits, &prefix, rows, &gone);
+            }
+            removed.extend(gone);
+        }
+
+        drop(cursors);
+        for (table, edits) in std::iter::once(&mut index.present).chain(&mut index.kept).zip(&mut edits) {
+            table.edit_known(edits)?;
+        }
+    }
+    Ok(removed)
 }
 
 /// Reads about `rows_max` versions from `changes`, from the cursor up to the revision `upto`.
@@ -340,21 +364,20 @@ fn next_visits(
 
 /// Applies `is_garbage` to the visited version and to the older versions of its key.
 fn find_garbage(
-    index: &IndexTables<'_>,
+    cursors: &mut [RowCursor<'_, impl ReadableTable<&'static [u8], &'static [u8]>>],
     prefix: &[u8],
     visit: &Visit,
     compacted: Revision,
     pass: &Pass<'_>,
 ) -> Result<KeyGarbage, Error> {
-    // A key's versions sort newest first, so this range has the visited version and all older ones.
+    // A key's versions sort newest first, so the visited version and all older ones follow from here.
     let start = layout::index_key(prefix, visit.at);
-    let end = layout::after_key(prefix);
     let mut garbage = KeyGarbage::default();
     let mut newer_is_tombstone = false;
 
-    for (table, rows) in index.tables().zip(&mut garbage.rows) {
-        for row in table.range::<&[u8]>(start.as_slice()..end.as_slice()).in_table("index")? {
-            let (row_key, row) = row.in_table("index")?;
+    for (cursor, rows) in cursors.iter_mut().zip(&mut garbage.rows) {
+        cursor.skip_to(&start)?;
+        while let Some((row_key, row)) = cursor.next_with(prefix)? {
             let Ok(row) = KeyRow::read(row_key.value(), row.value()) else {
                 // The corrupt row stays, and so do the older rows; the background check for corruption reports it. A
                 // visited tombstone must then stay too, or their puts would reappear.

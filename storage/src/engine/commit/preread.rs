@@ -152,9 +152,8 @@ impl RowReader<'_> {
         self.visit(range, &mut |_| Ok(true))
     }
 
-    fn lease(&mut self, lease: LeaseId) -> Result<(), Error> {
-        let sources = self.sources;
-        sources.visit_lease_keys(lease, &[], &mut |key| self.key(&key).map(|()| true))
+    fn lease(&self, lease: LeaseId) -> Result<(), Error> {
+        self.sources.visit_lease_versions(lease, &mut drop)
     }
 
     fn key(&mut self, key: &Bytes) -> Result<(), Error> {

@@ -46,12 +46,7 @@ impl State {
         self.leases_sum -= checksum(id, row.ttl);
         let mut nothing = Vec::new();
         let mut writer = RequestWriter::new(sources, self.applied.revision, &mut nothing);
-        sources.visit_lease_keys(id, &[], &mut |key| {
-            if let Some(found) = writer.current(&key)? {
-                writer.delete(&found);
-            }
-            Ok(true)
-        })?;
+        sources.visit_lease_versions(id, &mut |found| writer.delete(&found))?;
         sources.active.write().set_lease(id, None);
         self.applied.revision = writer.revision();
         events.push(LeaseEvent::Gone(id));

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::model::error::Error;
-use crate::model::types::LeaseId;
-use crate::mvcc::read::Sources;
+use crate::model::types::{LeaseId, RevisionPair};
+use crate::mvcc::read::{FoundVersion, Sources};
 
 /// The rows that one step takes from each source. Few, because a key can be as large as a request.
 const STEP: usize = 64;
@@ -27,6 +27,23 @@ impl Sources {
             Ok(true)
         })?;
         Ok(keys)
+    }
+
+    /// Visits the newest version of each key of a lease, in key order. `visit` may delete the key that it gets.
+    pub(crate) fn visit_lease_versions(
+        &self,
+        lease: LeaseId,
+        visit: &mut dyn FnMut(FoundVersion),
+    ) -> Result<(), Error> {
+        let mut stored = self.db.ascending();
+        self.visit_lease_keys(lease, &[], &mut |key| {
+            let found = match self.get_from_memtables(&key, RevisionPair::MAX) {
+                Some(change) => Some(FoundVersion::Memtables(change)),
+                None => stored.get_live(&key)?.map(|(at, version)| FoundVersion::in_db(key, at, version)),
+            };
+            found.into_iter().filter(|found| !found.is_tombstone()).for_each(&mut *visit);
+            Ok(true)
+        })
     }
 
     /// Visits the keys attached to a lease, in key order, from `start` on. `visit` returns false to stop, and may
