@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use etcd_client::{AlarmAction, AlarmType};
+use etcd_client::{AlarmAction, AlarmType, GetOptions};
 use kit::support::program::{Run, program, sternpost};
 use kit::support::server::Server;
 use rustix::process::{Pid, Signal, kill_process};
@@ -139,6 +139,32 @@ async fn the_undo_of_a_deletion_in_pieces_covers_what_others_wrote_meanwhile() {
     check(&server, "get a/ --prefix --count-only", "1001\n");
     for key in ["a/00000", "a/00999", "a/new"] {
         check(&server, &format!("get {key} -o raw"), "newer");
+    }
+}
+
+#[tokio::test]
+async fn a_deletion_in_pieces_keeps_its_size_when_the_range_grows_and_outlives_a_compaction() {
+    for compacts in [false, true] {
+        let (server, mut client) = connected(&[]).await;
+        fill(&mut client, "a/", 2000, "v").await;
+        let mut command = server.client_command("del a/ --prefix --batch-size 2");
+        let mut deleting = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        while client.get("a/00000", None).await.unwrap().count() > 0 {
+            assert_eq!(deleting.try_wait().unwrap(), None, "the deletion has ended too soon");
+        }
+
+        kill_process(Pid::from_child(&deleting), Signal::STOP).unwrap();
+        let filled = client.get("a", None).await.unwrap().header().unwrap().revision();
+        fill(&mut client, "a/01990/", 100, "v").await;
+        if compacts {
+            client.compact(filled + 1, None).await.unwrap();
+        }
+        let left = client.get("a/", Some(GetOptions::new().with_prefix().with_count_only())).await.unwrap();
+        kill_process(Pid::from_child(&deleting), Signal::CONT).unwrap();
+
+        assert_eq!(deleting.wait_with_output().unwrap().stdout, b"2100\n");
+        let last = client.get("a", None).await.unwrap().header().unwrap().revision();
+        assert!(last - left.header().unwrap().revision() >= left.count() / 2, "a piece had more than two keys");
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::io::{IsTerminal, stdin};
 
+use bytes::Bytes;
 use clap::{Args, value_parser};
 use objects::escaped_line;
-use rpc_wire::pb::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, RangeRequest};
+use rpc_wire::pb::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, RangeRequest, RangeResponse};
 use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::status;
 use tokio::signal::unix::{SignalKind, signal};
@@ -200,32 +201,56 @@ async fn delete(
     Ok(())
 }
 
-/// Each batch is listed at the current revision, so a compaction does not disturb a long run.
+/// Cuts the range into pieces of `size` keys, and deletes each.
+///
+/// A server counts the rest of the range for each list, and remembers that count only within one revision. So the
+/// pieces are those of one revision, until that is compacted. Each is listed again before its deletion, and split if
+/// it has grown.
 async fn delete_in_batches(
     client: &Client,
     mut rest: WireRange,
     size: i64,
     deleted: &mut DeletedKeys,
 ) -> Result<(), CommandError> {
+    let list = async |keys: &WireRange, revision| {
+        client.read(RangeRequest { limit: size, keys_only: true, revision, ..keys.request() }).await
+    };
     let mut progress = ProgressLine::new("deleted", "keys");
+    let mut revision = 0;
     loop {
-        let request = RangeRequest { limit: size, keys_only: true, ..rest.request() };
-        let batch = client.read(request).await?;
-        if deleted.listed_at.is_none() && !batch.kvs.is_empty() {
-            deleted.listed_at = batch.header.as_ref().map(|header| header.revision);
+        let planned = match list(&rest, revision).await {
+            Err(refusal) if revision > 0 && status::is_compacted(&refusal) => {
+                revision = 0;
+                continue;
+            }
+            planned => planned?,
+        };
+        if revision == 0 {
+            revision = planned.header.as_ref().map_or(0, |header| header.revision);
         }
+        let piece_end = end_of_page(&planned);
+        let mut piece = WireRange { key: rest.key, end: piece_end.clone().unwrap_or_else(|| rest.end.clone()) };
 
-        if batch.more
-            && let Some(last) = batch.kvs.last()
-        {
-            let end = successor(&last.key);
-            delete(client, WireRange { key: rest.key, end: end.clone() }, false, deleted).await?;
-            rest.key = end;
-        } else {
-            return delete(client, rest, false, deleted).await;
+        loop {
+            let batch = list(&piece, 0).await?;
+            if deleted.listed_at.is_none() && !batch.kvs.is_empty() {
+                deleted.listed_at = batch.header.as_ref().map(|header| header.revision);
+            }
+            let Some(end) = end_of_page(&batch) else { break };
+            delete(client, WireRange { key: piece.key, end: end.clone() }, false, deleted).await?;
+            piece.key = end;
         }
+        delete(client, piece, false, deleted).await?;
+
+        let Some(end) = piece_end else { return Ok(()) };
+        rest.key = end;
         progress.show(usize::try_from(deleted.count).unwrap_or(usize::MAX), None);
     }
+}
+
+/// The key at which the next page begins; `None` after the last page.
+fn end_of_page(page: &RangeResponse) -> Option<Bytes> {
+    if page.more { page.kvs.last().map(|last| successor(&last.key)) } else { None }
 }
 
 fn print(deleted: &DeletedKeys) -> Result<(), CommandError> {
