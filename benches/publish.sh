@@ -1,8 +1,8 @@
 # shellcheck shell=bash disable=SC2154 # benches/run sets $target, $load and $capacity_options.
 # `benches/run publish`: measures rows in steps that survive an interruption, and then replaces their published results.
 
-published_rows=(capacity capacity-single members-1000 benchmark tls-cas put-1 watch-1000 slow-fsync members idle-members
-    large restore-pods)
+published_rows=(cluster-5000 cluster-10000 capacity capacity-single members-1000 benchmark tls-cas put-1 watch-1000 slow-fsync
+    members idle-members large)
 # Just over two of Sternpost's flushes at the rate of 1,000 nodes.
 steady_seconds=145
 
@@ -14,7 +14,7 @@ fail() {
 # Each result names the commit that is checked out while it is measured.
 check_commit() {
     [ "$(git rev-parse HEAD)" = "$commit" ] || fail "another commit was checked out meanwhile"
-    git diff --quiet HEAD -- . ':!benches/results.*' ':!benches/latency.svg' ':!*.md' || fail "commit your changes first"
+    git diff --quiet HEAD -- . ':!benches/results.*' ':!benches/calls.jsonl' ':!benches/latency.svg' ':!*.md' || fail "commit your changes first"
 }
 
 # build_programs ROW...
@@ -36,7 +36,7 @@ fingerprint() {
     local variable
     {
         echo "$commit $BENCH_BUILD"
-        for variable in load {STERNPOST,ETCD,ETCDUTL,BENCHMARK,KINE}_BINARY; do
+        for variable in load {STERNPOST,ETCD,BENCHMARK,KINE}_BINARY; do
             [ -z "${!variable-}" ] || sha256sum <"$(command -v "${!variable}")"
         done
     } | sha256sum | cut -c 1-16
@@ -56,8 +56,8 @@ step() {
     [ "$(fingerprint)" = "${steps##*/}" ] || fail "a program has changed meanwhile"
     rm -f "$part"
     if ! "$load" "$command" --place "$place" --keep-disk --results "$part" "$@"; then
-        # A failed verdict of the workload is a result too, if it has figures.
-        if [ "$command" != cluster ] || [ ! -s "$part" ] || grep -q '"missing":' "$part"; then
+        # A failed verdict of the workload is a result too, if it has figures. So is a cluster's size that a server does not hold.
+        if [ "$command" != cluster ] || [ ! -s "$part" ] || { [[ $name != cluster-* ]] && grep -q '"missing":' "$part"; }; then
             fail "$name is not finished; the same command resumes there"
         fi
     fi
@@ -73,6 +73,14 @@ measure_capacity() {
     for server in sternpost etcd-apart; do
         step "$1-$server" cluster "${capacity_options[@]}" --servers "$server" --row "$@"
     done
+}
+
+# measure_cluster ROW
+measure_cluster() {
+    local options etcd_options
+    cluster_options "${1#cluster-}"
+    step "$1-sternpost" cluster "${options[@]}" --servers sternpost --row "$1"
+    step "$1-etcd-apart" cluster "${options[@]}" "${etcd_options[@]}" --servers etcd-apart --row "$1"
 }
 
 # Three rounds, each of which begins with the other server. The disk has the size that `large` needs: writing a larger one
@@ -92,6 +100,7 @@ measure_steady_phase() {
 
 measure_row() {
     case $1 in
+        cluster-*) measure_cluster "$1" ;;
         capacity) measure_capacity "$1" --members ;;
         # A single server holds more, so its search begins with 20,000 nodes.
         capacity-single) measure_capacity "$1" --scale-rate 40 ;;

@@ -37,6 +37,8 @@ pub(crate) struct Connection {
     scheme: Scheme,
     server: Authority,
     got_data: Arc<Notify>,
+    /// The token of a login, for the calls from now on.
+    pub(crate) token: Option<HeaderValue>,
 }
 
 impl Connection {
@@ -60,7 +62,7 @@ impl Connection {
         } else {
             (Scheme::HTTP, handshake(socket, Arc::clone(&got_data)).await?)
         };
-        Ok(Connection { requests, scheme, server, got_data })
+        Ok(Connection { requests, scheme, server, got_data, token: None })
     }
 
     /// Makes a call and takes its one reply.
@@ -96,11 +98,14 @@ impl Connection {
 
     async fn start(&mut self, path: &'static str, first: Bytes, is_last: bool) -> Result<(Requests, Replies), Failure> {
         let uri = Uri::builder().scheme(self.scheme.clone()).authority(self.server.clone());
-        let head = Request::post(uri.path_and_query(PathAndQuery::from_static(path)).build()?)
+        let mut head = Request::post(uri.path_and_query(PathAndQuery::from_static(path)).build()?)
             .header(TE, HeaderValue::from_static("trailers"))
             .header(CONTENT_TYPE, HeaderValue::from_static("application/grpc"))
             .header(USER_AGENT, HeaderValue::from_static("load"))
             .body(())?;
+        if let Some(token) = &self.token {
+            head.headers_mut().insert("token", token.clone());
+        }
         poll_fn(|context| self.requests.poll_ready(context)).await?;
         let (answer, mut body) = self.requests.send_request(head, false)?;
         body.send_data(first, is_last)?;

@@ -2,6 +2,7 @@
 
 mod bench;
 mod beside;
+mod calls;
 mod chunks;
 mod cluster;
 mod connection;
@@ -74,6 +75,8 @@ enum Command {
     Cluster(Box<cluster::Arguments>),
     /// Runs the same work against Sternpost and etcd in turn, and appends what was measured to a file.
     Bench(Box<bench::Arguments>),
+    /// Times each call and command beside etcd, and writes the page of the results.
+    Calls(Box<calls::Arguments>),
     /// Renders what was measured as a table.
     Table(bench::table::Arguments),
 }
@@ -100,6 +103,7 @@ async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Floor { listen } => floor::serve(listen).await,
         Command::Cluster(arguments) => cluster::run(&arguments).await,
         Command::Bench(arguments) => bench::run(&arguments).await,
+        Command::Calls(arguments) => calls::run(&arguments).await,
         Command::Table(arguments) => bench::table::run(&arguments),
     }
 }

@@ -79,6 +79,14 @@ pub(crate) fn threads(pid: u32) -> BTreeMap<u32, ThreadUsage> {
     fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().filter_map(read).collect()
 }
 
+/// True if a thread of the process runs, or waits for a core or the disk.
+pub(crate) fn is_busy(pid: u32) -> bool {
+    fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().any(|thread| {
+        let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+        stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(['R', 'D']))
+    })
+}
+
 /// Counts how often the threads of a process slept and woke. A thread that ends counts up to the last `sample`.
 pub(crate) struct WakeUps {
     pid: u32,

@@ -18,8 +18,6 @@ pub(crate) enum Work {
     Cas,
     Get { serializable: bool },
     Pages { limit: i64 },
-    Counts,
-    Stream,
 }
 
 /// Which key comes next.
@@ -103,8 +101,6 @@ impl Worker {
             Work::Put { batch, order } => self.put_many(turn, batch, order).await?,
             Work::Cas => self.cas(turn).await?,
             Work::Get { serializable } => self.get(turn, serializable).await?,
-            Work::Counts => self.count().await?,
-            Work::Stream => self.stream().await?,
             Work::Pages { limit } => {
                 let items = self.page(limit).await?;
                 return Ok(Done { items, complete: self.cursor.is_none() });
@@ -172,14 +168,6 @@ impl Worker {
     async fn get(&mut self, turn: u64, serializable: bool) -> Result<u64, Failure> {
         let key = key(mix(turn) % self.keys);
         Ok(self.range(&pb::RangeRequest { key, serializable, ..Default::default() }).await?.keys)
-    }
-
-    async fn count(&mut self) -> Result<u64, Failure> {
-        Ok(self.range(&pb::RangeRequest { count_only: true, ..everything() }).await?.count)
-    }
-
-    async fn stream(&mut self) -> Result<u64, Failure> {
-        Ok(listed::fetch(&mut self.connection, RANGE_STREAM, Part::RangeStreamResponse, &everything()).await?.keys)
     }
 
     async fn page(&mut self, limit: i64) -> Result<u64, Failure> {

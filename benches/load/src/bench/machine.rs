@@ -21,7 +21,7 @@ pub(crate) fn machine() -> String {
 pub(crate) fn commit() -> Result<String, Failure> {
     // A source archive has no repository.
     let Ok(commit) = output("git", &["rev-parse", "--short=12", "HEAD"]) else { return Ok("unknown+".to_owned()) };
-    let but = [":/", ":!/benches/results.*", ":!/benches/latency.svg", ":!*.md"];
+    let but = [":/", ":!/benches/results.*", ":!/benches/calls.jsonl", ":!/benches/latency.svg", ":!*.md"];
     let changed = output("git", &[["status", "--porcelain", "--untracked-files=no", "--"].as_slice(), &but].concat())?;
     Ok(if changed.is_empty() { commit } else { commit + "+" })
 }

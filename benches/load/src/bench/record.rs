@@ -4,6 +4,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::Write as _;
 use std::path::Path;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::Failure;
@@ -72,7 +73,7 @@ pub(crate) fn append(path: &Path, record: &Record) -> Result<(), Failure> {
 }
 
 /// All lines. Errors: the file cannot be read; a line is no record, by number.
-pub(crate) fn read(path: &Path) -> Result<Vec<Record>, Failure> {
+pub(crate) fn read<R: DeserializeOwned>(path: &Path) -> Result<Vec<R>, Failure> {
     let text = fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
     let parse = |(number, line)| {
         serde_json::from_str(line).map_err(|error| format!("{}, line {number}: {error}", path.display()).into())

@@ -1,5 +1,4 @@
-//! The seccomp notifier, which blocks a thread's fsyncs until a listener releases them. This is the crate's only
-//! `unsafe` code.
+//! The seccomp notifier, which blocks a thread's fsyncs until a listener releases them.
 #![expect(unsafe_code, reason = "neither std nor rustix has seccomp")]
 
 use std::io::{self, ErrorKind};

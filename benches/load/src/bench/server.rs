@@ -56,6 +56,12 @@ pub(crate) struct Binaries {
     /// The etcd to compare with.
     #[arg(long, env = "ETCD_BINARY")]
     etcd: Option<PathBuf>,
+    /// etcd's program for commands against a server.
+    #[arg(long, env = "ETCDCTL_BINARY")]
+    etcdctl: Option<PathBuf>,
+    /// etcd's program for commands on files.
+    #[arg(long, env = "ETCDUTL_BINARY")]
+    etcdutl: Option<PathBuf>,
     /// The kine to compare with.
     #[arg(long, env = "KINE_BINARY")]
     kine: Option<PathBuf>,
@@ -94,6 +100,8 @@ pub(crate) struct Server {
     child: Option<Child>,
     output: PathBuf,
     peer_url: String,
+    /// Where `etcd-apart` serves HTTP.
+    apart_address: String,
 }
 
 impl Kind {
@@ -143,6 +151,14 @@ impl Binaries {
             }
         }
         Ok(())
+    }
+
+    pub(crate) fn etcdctl(&self) -> Result<PathBuf, Failure> {
+        Ok(self.etcdctl.clone().ok_or("ETCDCTL_BINARY names no etcdctl")?)
+    }
+
+    pub(crate) fn etcdutl(&self) -> Result<PathBuf, Failure> {
+        Ok(self.etcdutl.clone().ok_or("ETCDUTL_BINARY names no etcdutl")?)
     }
 
     /// The program of a kind. Errors: it was not named.
@@ -231,12 +247,18 @@ impl Server {
             command,
             child: None,
             peer_url: format!("http://{}", free_address()?),
+            apart_address: free_address()?,
         })
     }
 
     /// The URL for clients.
     pub(crate) fn endpoint(&self) -> String {
         self.url(&self.address)
+    }
+
+    /// Host and port of the JSON gateway.
+    pub(crate) fn http_address(&self) -> &str {
+        if self.kind == Kind::EtcdApart { &self.apart_address } else { &self.address }
     }
 
     /// Host and port for peers.
@@ -263,9 +285,9 @@ impl Server {
         format!("{}://{address}", if self.tls.is_some() { "https" } else { "http" })
     }
 
-    fn flags(&self) -> Result<Vec<String>, Failure> {
+    fn flags(&self) -> Vec<String> {
         let (data, endpoint) = (&self.data, self.endpoint());
-        let pages = self.url(&free_address()?);
+        let pages = self.url(&self.apart_address);
         let sqlite = format!("sqlite://{data}?{SQLITE}");
         let mut flags: Vec<&str> = match self.kind {
             Kind::Sternpost | Kind::Before => {
@@ -292,7 +314,7 @@ impl Server {
                 _ => flags.extend(["--cert-file", certificate, "--key-file", key, "--client-cert-auth"]),
             }
         }
-        Ok(flags.into_iter().map(str::to_owned).chain(self.last_flags.clone()).chain(self.own_flags.clone()).collect())
+        flags.into_iter().map(str::to_owned).chain(self.last_flags.clone()).chain(self.own_flags.clone()).collect()
     }
 
     /// Starts it again over the same data; says how long it took until it answered a linearizable read.
@@ -301,7 +323,7 @@ impl Server {
         let output = File::create(&self.output)?;
         let began = Instant::now();
         let mut command = Command::new(program);
-        command.args(arguments).args(self.flags()?).stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+        command.args(arguments).args(self.flags()).stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
         let child = match self.sync_delay {
             Some(delay) => with_late_syncs(delay, || command.spawn())?,
             None => command.spawn(),
@@ -417,7 +439,7 @@ mod tests {
     #[test]
     fn a_flag_for_one_server_reaches_only_that_server() {
         let binaries = with_flag_for("before=--segment-bytes=1").unwrap();
-        let flags = |kind| Server::new(kind, &binaries, Path::new("data"), &[]).unwrap().flags().unwrap();
+        let flags = |kind| Server::new(kind, &binaries, Path::new("data"), &[]).unwrap().flags();
 
         assert_eq!(flags(Kind::Before).last().unwrap(), "--segment-bytes=1");
         assert!(!flags(Kind::Sternpost).concat().contains("--segment-bytes"));

@@ -65,7 +65,7 @@ impl RowOrigin {
 
 /// Prints the table, or writes the tables into their pages.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let records = record::read(&arguments.results)?;
+    let records: Vec<Record> = record::read(&arguments.results)?;
     if arguments.compare {
         print!("{}", comparison(&records));
         return Ok(());
@@ -133,6 +133,11 @@ fn whole_table(records: &[Record]) -> String {
         let rows = Vec::from_iter(sections.iter().map(|section| format!("`{}`", section.row)));
         let rows = if rows.len() == SECTIONS.len() { "all rows".to_owned() } else { rows.join(", ") };
         text += &format!("- {}, on {}: {rows}.\n", origin.program, origin.machine);
+    }
+    for record in SECTIONS.iter().flat_map(|section| newest_rounds(records, section.row)) {
+        if let Some(reason) = &record.missing {
+            text += &format!("- {} failed in `{}`: {reason}.\n", record.server, record.row);
+        }
     }
     text
 }
@@ -296,7 +301,7 @@ impl Summary {
 }
 
 /// With a comma between thousands.
-fn grouped(number: f64, digits: usize) -> String {
+pub(crate) fn grouped(number: f64, digits: usize) -> String {
     let text = format!("{number:.digits$}");
     let (whole, fraction) = text.split_once('.').map_or((text.as_str(), None), |(whole, rest)| (whole, Some(rest)));
     let mut grouped = String::new();
@@ -351,13 +356,18 @@ mod tests {
         let records = record::read(&published().results).unwrap();
         for section in SECTIONS {
             let rounds = newest_rounds(&records, section.row);
+            // A cluster of real size needs a large machine, and the tables leave it out until it is measured.
+            let is_cluster = section.row.starts_with("cluster-");
+            if is_cluster && rounds.is_empty() {
+                continue;
+            }
             let origins = BTreeSet::from_iter(rounds.iter().copied().map(RowOrigin::of));
             assert_eq!(origins.len(), 1, "{}", section.row);
             assert!(rounds.iter().all(|record| record.build.is_some() && !record.commit.ends_with('+')));
 
             let of = |server: &str| rounds.iter().filter(|record| record.server == server).count();
-            // A search for the capacity has several steps, and repeats those that fail.
-            let needed = if section.row.starts_with("capacity") { 1 } else { 3 };
+            // A search for the capacity has several steps, and repeats those that fail. A cluster runs for minutes.
+            let needed = if is_cluster || section.row.starts_with("capacity") { 1 } else { 3 };
             assert!(rounds.iter().all(|record| of(&record.server) >= needed), "{}", section.row);
 
             let measured = Measured::newest(&records, section.row);
@@ -386,6 +396,7 @@ mod tests {
 
         records.push(round("etcd", None));
         assert!(whole_table(&records).contains("| requests/s | 30 [20–90] | failed |  |  |"));
+        assert!(whole_table(&records).contains("- etcd failed in `tls-cas`: ended.\n"));
     }
 
     #[test]
@@ -423,7 +434,7 @@ mod tests {
             }
         }
 
-        let named = ["members peak_mib 2.2", "members killed_ms 1.2", "large compaction_cpu_s_per_gb 1.3"];
+        let named = ["members peak_mib 2.2", "members killed_ms 1.2"];
         assert_eq!(behind, named, "rewrite \"etcd is ahead\" in README.md and benches/README.md, and this list");
     }
 }

@@ -42,9 +42,20 @@ const CAPACITY: &[Line] = &[
     context("generator_cores", "cores of the load generator"),
 ];
 
+/// The timetable of the workload, with all objects of a cluster.
+const CLUSTER: &[Line] = &[
+    headline("p99_ms", "p99 of writes, ms"),
+    line("event_p99_ms", "p99 of events, ms"),
+    line("longest_pause_ms", "longest pause of writes, ms"),
+    line("cpu_us", "CPU µs per write"),
+    headline("heap_mib", "heap of the largest member, MiB"),
+];
+
 const RATE: &[Line] = &[line("rate", "requests/s"), line("cpu_us", "CPU µs per request")];
 
 pub(super) const SECTIONS: &[Section] = &[
+    Section { row: "cluster-5000", title: "5,000 nodes with 150,000 pods, on three members", lines: CLUSTER },
+    Section { row: "cluster-10000", title: "10,000 nodes with 300,000 pods, on three members", lines: CLUSTER },
     Section { row: "capacity", title: "Kubernetes on three members", lines: CAPACITY },
     Section { row: "capacity-single", title: "Kubernetes on a single server", lines: CAPACITY },
     Section {
@@ -98,19 +109,9 @@ pub(super) const SECTIONS: &[Section] = &[
         row: "large",
         title: "a single server with 1 GB of pods",
         lines: &[
-            line("second_list_s_per_gb", "list after a restart, s"),
-            line("compaction_cpu_s_per_gb", "compaction, CPU s"),
             line("defrag_longest_put_ms", "slowest put during `defrag`, ms"),
             line("file_bytes_per_pod", "database file after `defrag`, bytes per pod"),
             line("ready_s", "ready after a kill, s"),
-        ],
-    },
-    Section {
-        row: "restore-pods",
-        title: "restore of a snapshot of pods",
-        lines: &[
-            line("restore_and_start_s_per_gb", "s per GB, with the start"),
-            line("import_and_start_s_per_gb", "the same with `import etcd`"),
         ],
     },
 ];

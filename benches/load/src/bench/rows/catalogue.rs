@@ -1,7 +1,7 @@
 //! What the rows are called, and what they do.
 
 use crate::bench::rows::{
-    Group, Row, cold_start, etcd_benchmark, idle, large, many_keys, members, put, read, restore, slow_fsync, watch,
+    Group, Row, cold_start, etcd_benchmark, idle, large, many_keys, members, put, slow_fsync, watch,
 };
 use crate::bench::server::Kind;
 use crate::worker::{Order, Work};
@@ -88,22 +88,6 @@ pub(super) const GROUPS: &[Group] = &[
             work: |cell| Box::pin(watch::fan_out(cell, 1000, 50)),
         }],
     ),
-    Group {
-        name: "big",
-        servers: BOTH,
-        rows: &[
-            Row {
-                name: "big-pages",
-                about: "150,000 keys of 10 KiB in pages of 10,000, one client, three times",
-                work: |cell| Box::pin(read::big_pages(cell)),
-            },
-            Row {
-                name: "big-stream",
-                about: "the same as a RangeStream",
-                work: |cell| Box::pin(read::big_stream(cell)),
-            },
-        ],
-    },
     alone(
         BOTH,
         &[Row {
@@ -118,14 +102,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "large",
             about: "--gigabytes of real pods through fill, list, compaction, snapshot, defrag and a kill",
             work: |cell| Box::pin(large::life(cell)),
-        }],
-    ),
-    alone(
-        BOTH,
-        &[Row {
-            name: "restore-pods",
-            about: "a snapshot of 1 GB of real pods is restored, and by Sternpost also imported",
-            work: |cell| Box::pin(restore::pods(cell)),
         }],
     ),
     alone(

@@ -9,10 +9,9 @@ use crate::bench::cell::{Cell, Size};
 use crate::bench::figures::{Figures, set_figure};
 use crate::bench::heap::with_heap_peak;
 use crate::bench::rows::members::cpu_micros;
-use crate::bench::rows::read::read_all;
 use crate::beside::compact_now;
 use crate::connection::Connection;
-use crate::drive::connect;
+use crate::drive::{connect, drive, workers};
 use crate::keys::value;
 use crate::pb::etcdserverpb as pb;
 use crate::samples::POD_BYTES;
@@ -84,11 +83,10 @@ pub(crate) async fn life(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     let common = cell.common(Size { clients: 1, connections: 1, keys, value_bytes: POD_BYTES });
     let mut steps = Steps { figures: Figures::new(), gigabytes: keys as f64 / KEYS_PER_GB as f64 };
     set_figure(&mut steps.figures, "values_gb", steps.gigabytes);
-    let list = Work::Pages { limit: PAGE };
     let updates = (keys * UPDATED_PERCENT).div_ceil(100);
 
     steps.take(cell, "fill", cell.put_all(0, keys, keys, POD_BYTES)).await?;
-    steps.take(cell, "list", read_all(cell, keys, list)).await?;
+    steps.take(cell, "list", list(&common)).await?;
     steps.take(cell, "update", cell.put_all(keys, updates, keys, POD_BYTES)).await?;
     steps.take(cell, "compaction", compact_now(&common, true)).await?;
     let snapshot_bytes = steps.take(cell, "snapshot", read_snapshot(&common)).await?;
@@ -100,7 +98,7 @@ pub(crate) async fn life(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     cell.put_all(keys + updates, updates.min(10_000), keys, POD_BYTES).await?;
     cell.server.kill().await?;
     set_figure(&mut steps.figures, "ready_s", cell.server.run().await?.as_secs_f64());
-    steps.take(cell, "second_list", read_all(cell, keys, list)).await?;
+    steps.take(cell, "second_list", list(&common)).await?;
     Ok(steps.figures)
 }
 
@@ -138,6 +136,16 @@ impl Steps {
         let all = self.figures.entry(figure.to_owned()).or_default();
         *all = combine(*all, own);
     }
+}
+
+/// Lists all keys once. Errors: some are missing.
+async fn list(common: &Common) -> Result<(), Failure> {
+    let common = Common { count: 1, ..common.clone() };
+    let (_, found) = drive(workers(&common, Work::Pages { limit: PAGE }).await?, &common).await?;
+    if found != common.keys {
+        return Err(format!("{found} of {} keys were found", common.keys).into());
+    }
+    Ok(())
 }
 
 async fn defragment(common: &Common) -> Result<(), Failure> {

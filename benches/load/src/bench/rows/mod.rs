@@ -8,8 +8,6 @@ mod large;
 mod many_keys;
 mod members;
 mod put;
-mod read;
-mod restore;
 mod slow_fsync;
 mod watch;
 
