@@ -11,6 +11,7 @@ use tonic::Status;
 use tracing::warn;
 
 use super::CallOrigin;
+use crate::meters::register;
 
 /// Each subject gets one line in this time, so that a noisy client hides no other.
 const PERIOD: Duration = Duration::from_secs(10);
@@ -35,12 +36,11 @@ struct Throttle {
 impl DenialLog {
     pub(super) fn new(registry: &Registry) -> DenialLog {
         let options = Opts::new("sternpost_denied_calls_total", "Refused logins and denied calls, by reason.");
-        let counts = IntCounterVec::new(options, &["reason"]).expect("a valid name");
+        let counts = register(registry, IntCounterVec::new(options, &["reason"]));
         for denial in [Denial::Anonymous, Denial::Login, Denial::Token, Denial::Permission] {
             counts.with_label_values(&[label(denial)]);
         }
 
-        registry.register(Box::new(counts.clone())).expect("a new name");
         DenialLog { counts, throttle: Mutex::default() }
     }
 

@@ -26,6 +26,8 @@ use denials::DenialLog;
 pub use facts::{AuditRecorder, AuditedTxn, CallFacts};
 use file::AuditFile;
 
+use crate::meters::register;
+
 /// The flags of the audit log.
 #[derive(Clone, Debug)]
 pub struct AuditSettings {
@@ -113,8 +115,7 @@ pub struct Audit {
 impl Audit {
     pub(crate) fn new(registry: &Registry) -> Audit {
         let help = "Lines of the audit log that its file did not take.";
-        let dropped_lines = IntCounter::new("sternpost_audit_lines_dropped_total", help).expect("a valid name");
-        registry.register(Box::new(dropped_lines.clone())).expect("a new name");
+        let dropped_lines = register(registry, IntCounter::new("sternpost_audit_lines_dropped_total", help));
         Audit { denials: DenialLog::new(registry), dropped_lines, log: OnceLock::new() }
     }
 

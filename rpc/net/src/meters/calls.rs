@@ -10,8 +10,8 @@ use rpc_wire::status::CODE_NAMES;
 use rpc_wire::{CALLS, CallName};
 use tracing::warn;
 
-use super::RareLine;
 use super::versions::ClientVersions;
+use super::{RareLine, register};
 use crate::audit::Audit;
 
 /// Unary methods that take long on purpose, and are never logged as slow.
@@ -76,15 +76,9 @@ impl Calls {
     pub fn new(registry: &Registry, timing: CallTiming) -> Calls {
         let labels = &["grpc_method", "grpc_service", "grpc_type"];
         let vec = |name: &str, help: &str, labels: &[&str]| {
-            let vec = IntCounterVec::new(Opts::new(name, help), labels).expect("a valid name");
-            registry.register(Box::new(vec.clone())).expect("a new name");
-            vec
+            register(registry, IntCounterVec::new(Opts::new(name, help), labels))
         };
-        let single = |name: &str, help: &str| {
-            let counter = IntCounter::new(name, help).expect("a valid name");
-            registry.register(Box::new(counter.clone())).expect("a new name");
-            counter
-        };
+        let single = |name: &str, help: &str| register(registry, IntCounter::new(name, help));
         let started = vec("grpc_server_started_total", "Calls begun.", labels);
         let received = vec("grpc_server_msg_received_total", "Messages received from clients.", labels);
         let sent = vec("grpc_server_msg_sent_total", "Messages sent to clients.", labels);
@@ -97,8 +91,7 @@ impl Calls {
             single("etcd_network_client_grpc_received_bytes_total", "Bytes of messages received from clients.");
         let bytes_sent = single("etcd_network_client_grpc_sent_bytes_total", "Bytes of messages sent to clients.");
         let seconds = HistogramOpts::new("grpc_server_handling_seconds", "From the start of a call to its end.");
-        let seconds = HistogramVec::new(seconds, labels).expect("a valid name");
-        registry.register(Box::new(seconds.clone())).expect("a new name");
+        let seconds = register(registry, HistogramVec::new(seconds, labels));
         let method = |name: &CallName| {
             let labels = [name.method, name.service, name.kind];
             let with_code = |code: &&str| handled.with_label_values(&[*code, name.method, name.service, name.kind]);

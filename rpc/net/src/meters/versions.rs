@@ -4,6 +4,8 @@ use std::sync::OnceLock;
 
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
 
+use super::register;
+
 /// Versions with a label of their own; further ones count as `other`.
 const VERSIONS_MAX: usize = 16;
 /// A longer one counts as other.
@@ -27,8 +29,7 @@ struct Requests {
 impl ClientVersions {
     pub(super) fn new(registry: &Registry) -> ClientVersions {
         let opts = Opts::new("etcd_server_client_requests_total", "Requests, by the version that clients give.");
-        let all = IntCounterVec::new(opts, &["client_api_version", "type"]).expect("a valid name");
-        registry.register(Box::new(all.clone())).expect("a new name");
+        let all = register(registry, IntCounterVec::new(opts, &["client_api_version", "type"]));
         ClientVersions { all, known: [const { OnceLock::new() }; VERSIONS_MAX], other: OnceLock::new() }
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use http::{HeaderValue, StatusCode};
+use rpc_state::metrics::alarm_name;
 use rpc_wire::advice::ADVICE_HEADER;
 use storage::AlarmKind;
 
@@ -37,7 +38,7 @@ pub(super) async fn answer(subject: Arc<dyn ServerView>, query: Query) -> Respon
 /// The reason why the server is unhealthy, if it is.
 fn wrong(subject: &dyn ServerView, query: &Query) -> Option<String> {
     let excluded: BTreeSet<&str> = query.values("exclude").collect();
-    let raised = subject.alarms().into_iter().map(word).find(|word| !excluded.contains(word));
+    let raised = subject.alarms().into_iter().map(alarm_name).find(|word| !excluded.contains(word));
     if let Some(word) = raised {
         return Some(format!("ALARM {word}"));
     }
@@ -50,14 +51,6 @@ fn wrong(subject: &dyn ServerView, query: &Query) -> Option<String> {
 
 fn range_error(error: &str) -> String {
     format!("RANGE ERROR:{error}")
-}
-
-/// An alarm as parameters and reasons name it.
-fn word(kind: AlarmKind) -> &'static str {
-    match kind {
-        AlarmKind::NoSpace => "NOSPACE",
-        AlarmKind::Corrupt => "CORRUPT",
-    }
 }
 
 /// `health` is a string in etcd's answer, and so it is here.

@@ -1,6 +1,7 @@
 //! Health checks, counted.
 
 use prometheus::{IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry};
+use rpc_net::meters::register;
 
 /// How checks of the server's health ended.
 #[derive(Debug)]
@@ -14,17 +15,11 @@ pub struct Checks {
 impl Checks {
     /// Registers the counters.
     pub(super) fn new(registry: &Registry) -> Checks {
-        let single = |name: &str, help: &str| {
-            let counter = IntCounter::new(name, help).expect("a valid name");
-            registry.register(Box::new(counter.clone())).expect("a new name");
-            counter
-        };
+        let single = |name: &str, help: &str| register(registry, IntCounter::new(name, help));
         let last = Opts::new("etcd_server_healthcheck", "How each check of /livez and /readyz ended last: 1 is well.");
-        let last = IntGaugeVec::new(last, &["name", "type"]).expect("a valid name");
+        let last = register(registry, IntGaugeVec::new(last, &["name", "type"]));
         let all = Opts::new("etcd_server_healthchecks_total", "Checks of /livez and /readyz, by how they ended.");
-        let all = IntCounterVec::new(all, &["name", "status", "type"]).expect("a valid name");
-        registry.register(Box::new(last.clone())).expect("a new name");
-        registry.register(Box::new(all.clone())).expect("a new name");
+        let all = register(registry, IntCounterVec::new(all, &["name", "status", "type"]));
         Checks {
             success: single("etcd_server_health_success", "Requests for /health that found all well."),
             failures: single("etcd_server_health_failures", "Requests for /health that did not."),

@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use prometheus::{Histogram, HistogramOpts, HistogramVec, Registry, exponential_buckets};
+use rpc_net::meters::register;
 
 /// The kinds of requests that are timed, with etcd's names for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,16 +40,8 @@ impl Durations {
         let opts = |name: &str, help: &str, first: f64, count: usize| {
             HistogramOpts::new(name, help).buckets(exponential_buckets(first, 2.0, count).expect("valid bounds"))
         };
-        let vec = |opts: HistogramOpts, labels: &[&str]| {
-            let vec = HistogramVec::new(opts, labels).expect("a valid name");
-            registry.register(Box::new(vec.clone())).expect("a new name");
-            vec
-        };
-        let single = |opts: HistogramOpts| {
-            let histogram = Histogram::with_opts(opts).expect("a valid name");
-            registry.register(Box::new(histogram.clone())).expect("a new name");
-            histogram
-        };
+        let vec = |opts: HistogramOpts, labels: &[&str]| register(registry, HistogramVec::new(opts, labels));
+        let single = |opts: HistogramOpts| register(registry, Histogram::with_opts(opts));
         let requests = "etcd_server_request_duration_seconds";
         let ranges = "etcd_server_range_duration_seconds";
         let hash = "etcd_mvcc_hash_rev_duration_seconds";

@@ -8,7 +8,7 @@ use super::family::{counter, gauge, gauges, histogram};
 /// The families under etcd's names.
 pub(super) fn families(status: &Status, stats: &Metrics, meters: &Meters) -> Vec<MetricFamily> {
     let alarms: Vec<(&str, String)> =
-        status.alarms.iter().map(|alarm| (word(alarm.kind), hex(alarm.member.0))).collect();
+        status.alarms.iter().map(|alarm| (alarm_name(alarm.kind), hex(alarm.member.0))).collect();
     let alarms: Vec<_> = alarms.iter().map(|(kind, member)| [("alarm_type", *kind), ("server_id", member)]).collect();
     let mut families = requests(stats, meters);
     families.extend(leases_and_watches(stats, meters));
@@ -45,7 +45,8 @@ fn total_size(status: &Status) -> u64 {
     if free > needed.max(TOLERATED_BYTES) { status.db_bytes } else { status.used_bytes }
 }
 
-pub(super) fn word(kind: AlarmKind) -> &'static str {
+/// As etcd spells it.
+pub fn alarm_name(kind: AlarmKind) -> &'static str {
     match kind {
         AlarmKind::NoSpace => "NOSPACE",
         AlarmKind::Corrupt => "CORRUPT",

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use prometheus::core::Collector;
 use prometheus::{Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, Opts, Registry, exponential_buckets};
+use rpc_net::meters::register;
 use storage::{Error, ScrubStep, Shrunk};
 
 /// The metrics of defragmentations and scrubs.
@@ -27,16 +27,12 @@ pub struct MaintenanceMetrics {
 impl MaintenanceMetrics {
     /// Registers the metrics. Every result label appears at once; gauges of the last run are 0 until there is one.
     pub(super) fn new(registry: &Registry) -> MaintenanceMetrics {
-        fn register<C: Collector + Clone + 'static>(registry: &Registry, collector: C) -> C {
-            registry.register(Box::new(collector.clone())).expect("a new name");
-            collector
-        }
-        let gauge = |name: &str, help: &str| register(registry, Gauge::new(name, help).expect("a valid name"));
-        let counter = |name: &str, help: &str| register(registry, IntCounter::new(name, help).expect("a valid name"));
+        let gauge = |name: &str, help: &str| register(registry, Gauge::new(name, help));
+        let counter = |name: &str, help: &str| register(registry, IntCounter::new(name, help));
         let results = |name: &str, help: &str, results: &[&str]| {
-            let vec = IntCounterVec::new(Opts::new(name, help), &["result"]).expect("a valid name");
+            let vec = register(registry, IntCounterVec::new(Opts::new(name, help), &["result"]));
             results.iter().for_each(|result| drop(vec.with_label_values(&[*result])));
-            register(registry, vec)
+            vec
         };
         let defrag = HistogramOpts::new("etcd_disk_backend_defrag_duration_seconds", "Rewriting the database file.")
             .buckets(exponential_buckets(0.1, 2.0, 13).expect("valid bounds"));
@@ -47,7 +43,7 @@ impl MaintenanceMetrics {
                 "Requests to rewrite the database file, the server's own included, by result.",
                 &["done", "failed", "no_room"],
             ),
-            defrag_seconds: register(registry, Histogram::with_opts(defrag).expect("a valid name")),
+            defrag_seconds: register(registry, Histogram::with_opts(defrag)),
             defragmented_at: gauge(
                 "sternpost_shrink_last_run_timestamp_seconds",
                 "When the file was last rewritten; 0: never.",

@@ -13,7 +13,6 @@ mod certificates;
 mod checks;
 mod conflicts;
 mod durations;
-mod early_page;
 mod family;
 mod key_count;
 mod keyspace;
@@ -38,7 +37,7 @@ use conflicts::ConflictCounts;
 pub use durations::{Durations, Timed};
 use family::gauges;
 use key_count::KeyCount;
-pub use keyspace::data_limit;
+pub use keyspace::{alarm_name, data_limit};
 pub(crate) use maintenance::MaintenanceMetrics;
 use peers::PeerMetrics;
 pub use peers::Role;
@@ -118,9 +117,8 @@ impl Metrics {
         let stats = keyspace.server().metrics();
         let meters = keyspace.server().meters();
         self.peers.set_applied(status.applied.0);
-        let mut families = self.registry.gather();
+        let mut families = server(status.member.0);
         let limit = data_limit(keyspace, quota_bytes);
-        families.extend(server(status.member.0));
         families.push(family::gauge(
             "etcd_server_quota_backend_bytes",
             "The quota, or less if the volume allows less.",
@@ -149,6 +147,17 @@ impl Metrics {
             LOG_LINES_LOST.load(Ordering::Relaxed),
         ));
         families.extend(backup::families(backup));
+        self.render(families)
+    }
+
+    /// The page while the keyspace is not open yet. The metrics of the keyspace are absent, not zero.
+    pub fn early_page(&self) -> String {
+        self.render(server(0).into_iter().filter(|family| family.name() != "etcd_server_id").collect())
+    }
+
+    /// Adds the metrics of the process and of its membership.
+    fn render(&self, mut families: Vec<MetricFamily>) -> String {
+        families.extend(self.registry.gather());
         families.push(certificates::family(&self.certificates));
         families.extend(process::families());
         families.retain(|family| !family.get_metric().is_empty());

@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use prometheus::core::Collector;
 use prometheus::{
     HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, exponential_buckets,
 };
+use rpc_net::meters::register;
 use storage::MemberId;
 
 use super::keyspace::hex;
@@ -42,10 +42,6 @@ pub struct PeerMetrics {
     timed_out_writes: AtomicU64,
 }
 
-fn listed<M: Collector + Clone + 'static>(registry: &Registry, metric: prometheus::Result<M>) -> M {
-    metric.and_then(|metric| registry.register(Box::new(metric.clone())).map(|()| metric)).expect("a valid, new name")
-}
-
 /// A server's role in its cluster, as the metrics show it. A single node leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -57,11 +53,11 @@ pub enum Role {
 
 impl PeerMetrics {
     pub(super) fn new(registry: &Registry) -> PeerMetrics {
-        let gauge = |name, help| listed(registry, IntGauge::new(name, help));
-        let by_member = |name, help, label| listed(registry, IntCounterVec::new(Opts::new(name, help), &[label]));
+        let gauge = |name, help| register(registry, IntGauge::new(name, help));
+        let by_member = |name, help, label| register(registry, IntCounterVec::new(Opts::new(name, help), &[label]));
         let changes = IntCounter::new("etcd_server_leader_changes_seen_total", "Leaders seen, the first included.");
-        let own_gauge = |name, help| listed(registry, IntGaugeVec::new(Opts::new(name, help), NO_LABELS));
-        let own_counter = |name, help| listed(registry, IntCounterVec::new(Opts::new(name, help), NO_LABELS));
+        let own_gauge = |name, help| register(registry, IntGaugeVec::new(Opts::new(name, help), NO_LABELS));
+        let own_counter = |name, help| register(registry, IntCounterVec::new(Opts::new(name, help), NO_LABELS));
         let round_trips = HistogramOpts::new("etcd_network_peer_round_trip_time_seconds", "Round trips to a member.")
             .buckets(exponential_buckets(0.0001, 2.0, 16).expect("valid bounds"));
         let active = Opts::new("etcd_network_active_peers", "1 if the remote member answers the local one.");
@@ -69,12 +65,12 @@ impl PeerMetrics {
             has_leader: gauge("etcd_server_has_leader", "1 if there is a leader."),
             is_leader: gauge("etcd_server_is_leader", "1 if it is this member."),
             is_learner: gauge("etcd_server_is_learner", "1 if this member is a learner."),
-            leader_changes: listed(registry, changes),
+            leader_changes: register(registry, changes),
             sent: by_member("etcd_network_peer_sent_bytes_total", "Bytes of messages to a member.", "To"),
             received: by_member("etcd_network_peer_received_bytes_total", "Bytes of messages from a member.", "From"),
             failures: by_member("etcd_network_peer_sent_failures_total", "Failed connections to a member.", "To"),
-            round_trips: listed(registry, HistogramVec::new(round_trips, &["To"])),
-            active: listed(registry, IntGaugeVec::new(active, &["Local", "Remote"])),
+            round_trips: register(registry, HistogramVec::new(round_trips, &["To"])),
+            active: register(registry, IntGaugeVec::new(active, &["Local", "Remote"])),
             slow_reads: own_counter("etcd_server_slow_read_indexes_total", "Reads that waited long for the leader."),
             failed_reads: own_counter("etcd_server_read_indexes_failed_total", "Reads that waited for it in vain."),
             receiving_snapshot: own_gauge(

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use objects::escaped_line;
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
+use rpc_net::meters::register;
 use storage::{HistoryLoss, KeyRange, LossCause, RangeEnd, Revision};
 use text::size;
 use tokio::sync::watch;
@@ -60,21 +61,22 @@ pub struct LargestPrefix {
 
 impl SpaceMetrics {
     pub(super) fn new(registry: &Registry) -> SpaceMetrics {
-        let early_compactions = IntCounter::new(
-            "sternpost_early_compactions_total",
-            "Compactions that the server began because old revisions nearly filled the store.",
-        )
-        .expect("a valid name");
+        let early_compactions = register(
+            registry,
+            IntCounter::new(
+                "sternpost_early_compactions_total",
+                "Compactions that the server began because old revisions nearly filled the store.",
+            ),
+        );
         let help = "Kept history that was dropped before its retention was over, by cause and kind of version.";
-        let dropped_bytes =
-            IntCounterVec::new(Opts::new("sternpost_history_dropped_bytes_total", help), &["cause", "versions"])
-                .expect("a valid name");
+        let dropped_bytes = register(
+            registry,
+            IntCounterVec::new(Opts::new("sternpost_history_dropped_bytes_total", help), &["cause", "versions"]),
+        );
 
         for cause in CAUSES {
             VERSIONS.iter().for_each(|versions| drop(dropped_bytes.with_label_values(&[cause, versions])));
         }
-        registry.register(Box::new(early_compactions.clone())).expect("a new name");
-        registry.register(Box::new(dropped_bytes.clone())).expect("a new name");
         SpaceMetrics {
             early_compactions,
             dropped_bytes,

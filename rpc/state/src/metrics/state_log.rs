@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use storage::{AlarmKind, Keyspace, Status};
 use tracing::{error, info, warn};
 
-use super::keyspace::{data_limit, limit_source, word};
+use super::keyspace::{alarm_name, data_limit, limit_source};
 
 /// The state at the last call.
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ impl StateLog {
             }
         }
         for alarm in before.alarms.iter().filter(|alarm| !now.alarms.contains(alarm)) {
-            info!(used_bytes, limit_bytes, %limit, "alarm {} cleared", word(alarm.kind));
+            info!(used_bytes, limit_bytes, %limit, "alarm {} cleared", alarm_name(alarm.kind));
         }
         *last = Some(now);
     }
