@@ -11,43 +11,15 @@ use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status};
 
-/// Says whether the server serves; clones speak for the same server.
-#[derive(Clone, Debug)]
-pub struct HealthHandle {
-    serving: watch::Sender<bool>,
-}
-
-impl Default for HealthHandle {
-    fn default() -> HealthHandle {
-        HealthHandle::new()
-    }
-}
-
-impl HealthHandle {
-    /// A server that serves.
-    pub fn new() -> HealthHandle {
-        HealthHandle { serving: watch::Sender::new(true) }
-    }
-
-    /// Tells every health check from now on, and everyone who watches.
-    pub fn set_serving(&self, serving: bool) {
-        self.serving.send_replace(serving);
-    }
-
-    /// The service that answers for this handle.
-    pub fn service(&self) -> HealthService {
-        HealthService { serving: self.serving.subscribe() }
-    }
-}
-
 /// The service `grpc.health.v1.Health`.
 #[derive(Debug)]
 pub struct HealthService {
-    serving: watch::Receiver<bool>,
+    /// Turns true when the server stops.
+    pub shutdown: watch::Receiver<bool>,
 }
 
-fn answer(serving: bool) -> HealthCheckResponse {
-    let status = if serving { ServingStatus::Serving } else { ServingStatus::NotServing };
+fn answer(is_stopping: bool) -> HealthCheckResponse {
+    let status = if is_stopping { ServingStatus::NotServing } else { ServingStatus::Serving };
     HealthCheckResponse { status: status as i32 }
 }
 
@@ -59,18 +31,18 @@ impl Health for HealthService {
         if !request.into_inner().service.is_empty() {
             return Err(status::unknown_service());
         }
-        Ok(Response::new(answer(*self.serving.borrow())))
+        Ok(Response::new(answer(*self.shutdown.borrow())))
     }
 
     async fn list(&self, _: Request<HealthListRequest>) -> Result<Response<HealthListResponse>, Status> {
-        Ok(Response::new(HealthListResponse { statuses: [(String::new(), answer(*self.serving.borrow()))].into() }))
+        Ok(Response::new(HealthListResponse { statuses: [(String::new(), answer(*self.shutdown.borrow()))].into() }))
     }
 
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let known = request.into_inner().service.is_empty();
-        let changes = WatchStream::new(self.serving.clone());
+        let changes = WatchStream::new(self.shutdown.clone());
         if known {
-            return Ok(Response::new(Box::pin(changes.map(|serving| Ok(answer(serving))))));
+            return Ok(Response::new(Box::pin(changes.map(|is_stopping| Ok(answer(is_stopping))))));
         }
         // An unknown service may be registered one day, so the stream says so once and stays open.
         let unknown = HealthCheckResponse { status: ServingStatus::ServiceUnknown as i32 };
@@ -89,18 +61,18 @@ mod tests {
 
     #[tokio::test]
     async fn checks_and_watchers_hear_that_the_server_stopped_serving() {
-        let handle = HealthHandle::new();
-        let service = handle.service();
+        let (stop, shutdown) = watch::channel(false);
+        let service = HealthService { shutdown };
         let mut watched = service.watch(asking("")).await.expect("known").into_inner();
-        assert_eq!(watched.next().await.expect("open").expect("fine"), answer(true));
-        handle.set_serving(false);
         assert_eq!(watched.next().await.expect("open").expect("fine"), answer(false));
-        assert_eq!(service.check(asking("")).await.expect("known").into_inner(), answer(false));
+        stop.send_replace(true);
+        assert_eq!(watched.next().await.expect("open").expect("fine"), answer(true));
+        assert_eq!(service.check(asking("")).await.expect("known").into_inner(), answer(true));
     }
 
     #[tokio::test]
     async fn only_the_server_as_a_whole_is_known() {
-        let service = HealthHandle::new().service();
+        let service = HealthService { shutdown: watch::channel(false).1 };
         assert_eq!(service.check(asking("etcdserverpb.KV")).await.expect_err("unknown").code(), tonic::Code::NotFound);
         let mut watched = service.watch(asking("etcdserverpb.KV")).await.expect("a stream").into_inner();
         let first = watched.next().await.expect("open").expect("fine");

@@ -45,7 +45,7 @@ pub use auth::AuthService;
 pub use backup::BackupService;
 pub use cluster::ClusterService;
 pub use context::Context;
-pub use health::HealthHandle;
+pub use health::HealthService;
 pub use history::HistoryService;
 pub use kv::KvService;
 pub use lease::LeaseService;

@@ -8,9 +8,8 @@ use std::time::Duration;
 use cluster::Departure;
 use compaction::Progress;
 use rpc_members::{Node, RestartOrder};
-use rpc_net::edge::{self, Grpc, ServerRoutes, ServingEnds, Tls};
+use rpc_net::edge::{self, ServerRoutes, ServingEnds, Tls};
 use rpc_net::threads::on_own_thread;
-use rpc_services::HealthHandle;
 use rpc_services::http_endpoints;
 use rpc_state::state::ServerState;
 use rpc_upkeep::backup::RunningBackup;
@@ -39,7 +38,6 @@ static CLOSING: Semaphore = Semaphore::const_new(1);
 pub(crate) struct WiredNode {
     pub(crate) node: Node,
     pub(crate) services: OpenServices,
-    health: HealthHandle,
     stop: watch::Sender<bool>,
     retention: watch::Sender<Progress>,
 }
@@ -47,19 +45,10 @@ pub(crate) struct WiredNode {
 impl WiredNode {
     pub(crate) fn new(node: Node, settings: &Settings, state: &Arc<ServerState>) -> WiredNode {
         let (stop, stopped) = watch::channel(false);
-        let api = wiring::api(&node, settings, state, stopped);
+        let grpc = wiring::api(&node, settings, state, stopped);
         let (retention, retained) = watch::channel(Progress::default());
         let view = wiring::subject(&node, settings, state, retained);
-        let grpc = Grpc {
-            routes: api.grpc,
-            admission: api.admission,
-            logins: api.logins,
-            methods: api.methods,
-            message_bytes_max: settings.limits.message_bytes_max,
-            calls: Arc::clone(&state.metrics.calls),
-            memory: Arc::clone(&state.memory.requests),
-        };
-        WiredNode { node, services: OpenServices { grpc, view }, health: api.health, stop, retention }
+        WiredNode { node, services: OpenServices { grpc, view }, stop, retention }
     }
 
     /// Begins the upkeep and serves the addresses. The `startup_connections` end with the others.
@@ -71,7 +60,7 @@ impl WiredNode {
         tls: Option<Arc<Tls>>,
         startup_connections: Option<StartupConnections>,
     ) -> ServingNode {
-        let WiredNode { node, services: OpenServices { grpc, view }, health, stop, retention } = self;
+        let WiredNode { node, services: OpenServices { grpc, view }, stop, retention } = self;
         let keyspace = node.keyspace();
         let quota_bytes = wiring::quota_bytes(settings);
         state.metrics.state_log.log_changes(keyspace, quota_bytes);
@@ -122,7 +111,6 @@ impl WiredNode {
         ServingNode {
             node: ManuallyDrop::new(node),
             state: Arc::clone(state),
-            health,
             stop,
             connections,
             backup,
@@ -136,7 +124,6 @@ pub(crate) struct ServingNode {
     /// Never dropped at an exit: a destructor that waits for the disk must not delay it.
     pub(crate) node: ManuallyDrop<Node>,
     pub(crate) state: Arc<ServerState>,
-    health: HealthHandle,
     stop: watch::Sender<bool>,
     connections: JoinHandle<()>,
     backup: Option<RunningBackup>,
@@ -167,7 +154,7 @@ impl ServingNode {
 
         let mut end = Instant::now() + STOP;
         self.node.step_down().await;
-        self.refuse_new_work();
+        self.stop.send_replace(true);
         if timeout(DRAIN, &mut self.connections).await.is_err() {
             warn!(after = ?DRAIN, "requests cut off");
             self.connections.abort();
@@ -242,15 +229,9 @@ impl ServingNode {
     }
 
     async fn hang_up(&mut self) {
-        self.refuse_new_work();
+        self.stop.send_replace(true);
         if !self.connections.is_finished() && timeout(DRAIN_AFTER_FAILURE, &mut self.connections).await.is_err() {
             self.connections.abort();
         }
-    }
-
-    /// Health checks fail first, so that no client is sent here while connections end.
-    fn refuse_new_work(&self) {
-        self.health.set_serving(false);
-        self.stop.send_replace(true);
     }
 }

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use bytes::Bytes;
 use compaction::{Policy, Progress};
 use futures_util::future::BoxFuture;
 use rpc_members::Node;
-use rpc_net::edge::{Admission, Logins, Methods};
+use rpc_net::edge::Grpc;
 use rpc_services::config::ServiceConfig;
 use rpc_services::http_endpoints::ServerView;
 use rpc_services::{
-    ActivityService, AuthService, BackupService, ClusterService, Context, HealthHandle, HistoryService, KvService,
+    ActivityService, AuthService, BackupService, ClusterService, Context, HealthService, HistoryService, KvService,
     LeaseService, MaintenanceService, RecipeService, WatchService,
 };
 use rpc_state::metrics::Checks;
@@ -29,7 +28,7 @@ use rpc_wire::pb::sternpost::v1::backup_server::BackupServer;
 use rpc_wire::pb::sternpost::v1::history_server::HistoryServer;
 use rpc_wire::pb::v3electionpb::election_server::ElectionServer;
 use rpc_wire::pb::v3lockpb::lock_server::LockServer;
-use rpc_wire::{API_VERSION, METHODS, STORAGE_VERSION, status};
+use rpc_wire::{METHODS, status};
 use storage::upkeep::{EarlyCompaction, UpkeepSettings};
 use storage::{AlarmKind, Content, Key, KeyRange, Keyspace, RangeRequest};
 use tokio::runtime::Handle;
@@ -39,23 +38,8 @@ use tonic::service::Routes;
 use super::logins::UserLogins;
 use crate::flags::Settings;
 
-/// The services, as the edge sees them.
-#[derive(Debug)]
-pub(crate) struct Api {
-    /// Answers every call of a known method.
-    pub(crate) grpc: Router,
-    /// Admits calls.
-    pub(crate) admission: Arc<dyn Admission>,
-    /// Knows which calls have a login.
-    pub(crate) logins: Arc<dyn Logins>,
-    /// Names the known methods.
-    pub(crate) methods: &'static Methods,
-    /// Sets the answer of gRPC health checks.
-    pub(crate) health: HealthHandle,
-}
-
 /// The services over a keyspace; their streams end when `stop` turns true.
-pub(crate) fn api(node: &Node, settings: &Settings, state: &Arc<ServerState>, stop: watch::Receiver<bool>) -> Api {
+pub(crate) fn api(node: &Node, settings: &Settings, state: &Arc<ServerState>, stop: watch::Receiver<bool>) -> Grpc {
     let keyspace = node.keyspace();
     // A request may take a third more in the log than on the wire.
     keyspace.server().allow_commands_up_to(settings.max_request_bytes / 3 * 4);
@@ -71,18 +55,17 @@ pub(crate) fn api(node: &Node, settings: &Settings, state: &Arc<ServerState>, st
         progress_interval: settings.progress_interval,
         quota_bytes: quota_bytes(settings),
         history_retention: settings.history.as_ref().map(|policy| policy.retention),
-        version: API_VERSION,
-        storage_version: STORAGE_VERSION,
         state: Arc::clone(state),
         shutdown: stop,
     };
-    let (routes, health) = routes(keyspace.clone(), config);
-    Api {
-        grpc: routes.prepare().into_axum_router(),
+    Grpc {
+        routes: routes(keyspace.clone(), config).prepare().into_axum_router(),
         admission: node.admission(state),
         logins,
         methods: METHODS,
-        health,
+        message_bytes_max: settings.limits.message_bytes_max,
+        calls: Arc::clone(&state.metrics.calls),
+        memory: Arc::clone(&state.memory.requests),
     }
 }
 
@@ -197,7 +180,7 @@ impl ServerView for Server {
 /// The routes of every service over a keyspace, and the handle that says whether the server serves.
 ///
 /// Message sizes are not limited here: the edge measures a request before it is read.
-pub(crate) fn routes(keyspace: Keyspace, config: ServiceConfig) -> (Routes, HealthHandle) {
+pub(crate) fn routes(keyspace: Keyspace, config: ServiceConfig) -> Routes {
     /// Both directions without a limit of tonic's own.
     macro_rules! unlimited {
         ($server:expr) => {
@@ -205,9 +188,9 @@ pub(crate) fn routes(keyspace: Keyspace, config: ServiceConfig) -> (Routes, Heal
         };
     }
     let max_txn_ops = config.max_txn_ops;
+    let health = HealthService { shutdown: config.shutdown.clone() };
     let context = Context::new(keyspace, config);
     let share = || Arc::clone(&context);
-    let health = HealthHandle::new();
     let mut routes = Routes::builder();
     routes
         .add_service(TxnLimit::new(unlimited!(KvServer::new(KvService::new(share()))), max_txn_ops))
@@ -221,9 +204,9 @@ pub(crate) fn routes(keyspace: Keyspace, config: ServiceConfig) -> (Routes, Heal
         .add_service(unlimited!(HistoryServer::new(HistoryService(share()))))
         .add_service(unlimited!(BackupServer::new(BackupService(share()))))
         .add_service(unlimited!(ActivityServer::new(ActivityService::new(share()))))
-        .add_service(unlimited!(HealthServer::new(health.service())));
+        .add_service(unlimited!(HealthServer::new(health)));
     rpc_services::reflection::add_to(&mut routes);
-    (routes.routes(), health)
+    routes.routes()
 }
 
 #[cfg(test)]
