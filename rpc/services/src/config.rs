@@ -25,10 +25,6 @@ pub struct ServiceConfig {
     pub quota_bytes: i64,
     /// How long compacted versions are kept; `None` if they are not.
     pub history_retention: Option<Duration>,
-    /// The version that clients parse to learn what the server can do.
-    pub version: &'static str,
-    /// The version of the storage format, as `Status` shows it.
-    pub storage_version: &'static str,
     /// Budgets, backup and metrics.
     pub state: Arc<ServerState>,
     /// Issues tokens and finds their callers.

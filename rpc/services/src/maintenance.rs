@@ -8,13 +8,13 @@ use std::time::Instant;
 use futures_util::Stream;
 use rpc_state::metrics::data_limit;
 use rpc_upkeep::defragment;
-use rpc_wire::convert;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::alarm_request::AlarmAction;
 use rpc_wire::pb::etcdserverpb::downgrade_request::DowngradeAction;
 use rpc_wire::pb::etcdserverpb::maintenance_server::Maintenance;
 use rpc_wire::raw_reply;
 use rpc_wire::status;
+use rpc_wire::{API_VERSION, STORAGE_VERSION, convert};
 use storage::MemberId;
 use storage::access::Access;
 use tonic::{Request, Response, Status};
@@ -49,7 +49,7 @@ impl MaintenanceService {
         let leaderless = standing.leader.is_none().then(|| status::leaderless().message().to_owned());
         pb::StatusResponse {
             header: self.context.header(status.revision),
-            version: config.version.to_owned(),
+            version: API_VERSION.to_owned(),
             // Never 0: clients divide by it.
             db_size: signed(config.node.db_size(&status)).max(1),
             leader: standing.leader.map_or(0, |leader| leader.0),
@@ -60,7 +60,7 @@ impl MaintenanceService {
             errors: leaderless.into_iter().chain(stall).chain(status.alarms.iter().map(convert::alarm_text)).collect(),
             db_size_in_use: signed(status.used_bytes),
             is_learner: config.node.is_learner(),
-            storage_version: config.storage_version.to_owned(),
+            storage_version: STORAGE_VERSION.to_owned(),
             db_size_quota: signed(data_limit(&self.context.keyspace, config.quota_bytes).bytes),
             downgrade_info: Some(pb::DowngradeInfo { enabled, target_version }),
         }
@@ -211,7 +211,7 @@ impl Maintenance for MaintenanceService {
                 }
             }
         }
-        let version = self.context.config.storage_version.trim_end_matches(".0").to_owned();
+        let version = STORAGE_VERSION.trim_end_matches(".0").to_owned();
         Ok(Response::new(pb::DowngradeResponse { header: self.context.header_now(), version }))
     }
 }

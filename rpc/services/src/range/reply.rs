@@ -394,8 +394,6 @@ mod tests {
             progress_interval: Duration::ZERO,
             quota_bytes: -1,
             history_retention: None,
-            version: "",
-            storage_version: "",
             state: state(),
             tokens: Arc::clone(node.tokens()),
             node,

@@ -10,7 +10,7 @@ use rpc_net::meters::CallTiming;
 use rpc_services::config::ServiceConfig;
 use rpc_services::{Context, HistoryService};
 use rpc_state::state::ServerState;
-use rpc_wire::{API_VERSION, STORAGE_VERSION, raw_reply};
+use rpc_wire::raw_reply;
 use storage::{Keyspace, Options};
 use tonic::body::Body;
 use tower::ServiceExt;
@@ -32,8 +32,6 @@ impl ApiClient {
             progress_interval: Duration::ZERO,
             quota_bytes: -1,
             history_retention: None,
-            version: API_VERSION,
-            storage_version: STORAGE_VERSION,
             state: Arc::new(ServerState::new(Memory::beside(options), CallTiming::STANDARD)),
             passwords: Passwords { cost: 0 },
             shutdown: tokio::sync::watch::channel(false).1,
