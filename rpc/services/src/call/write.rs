@@ -152,7 +152,6 @@ impl<T: Send + 'static> WrittenKeys<'_, T> {
     /// Reads the keys that the reply contains, and converts it with `message`.
     pub(crate) async fn reply<M>(self, message: fn(Option<ResponseHeader>, T) -> M) -> Answered<M>
     where
-        T: HasRevision,
         M: Message + Default + 'static,
     {
         let reply = self.call.reply_to_write(self.committed, self.memory, message).await;
@@ -218,29 +217,6 @@ impl KeyWrite for Txn {
             noted.committed(committed);
             notes.add(|facts| facts.detail("succeeded", committed.succeeded()));
         }
-    }
-}
-
-/// The keyspace's reply to a write of keys. The revision goes into the header of the message.
-pub(crate) trait HasRevision {
-    fn revision(&self) -> Revision;
-}
-
-impl HasRevision for PutReply {
-    fn revision(&self) -> Revision {
-        self.revision
-    }
-}
-
-impl HasRevision for DeleteRangeReply {
-    fn revision(&self) -> Revision {
-        self.revision
-    }
-}
-
-impl HasRevision for TxnReply {
-    fn revision(&self) -> Revision {
-        self.revision
     }
 }
 

@@ -11,7 +11,6 @@ use storage::{Committed, Content, DeleteRange, Op, RangeEnd, ReadPermit, ToTheEn
 use tonic::{Response, Status};
 
 use super::Call;
-use super::write::HasRevision;
 use crate::blocking_read::{BlockingRead, BlockingReadPermit, ReadError};
 use crate::context::{Answered, Context};
 use crate::range;
@@ -83,15 +82,16 @@ impl Call {
         message: fn(Option<ResponseHeader>, T) -> M,
     ) -> Answered<M>
     where
-        T: HasRevision + Send + 'static,
+        T: Send + 'static,
         M: Message + Default + 'static,
     {
         let context = &self.context;
+        let header = committed.revision().and_then(|revision| context.header(revision));
 
         // The usual case: nothing is left to read.
         if committed.is_complete() {
             let reply = committed.read(&ToTheEnd).map_err(|error| context.errors().report(&error))?;
-            let reply = message(context.header(reply.revision()), reply);
+            let reply = message(header, reply);
             // Until it is encoded, the reply shares its values with the keyspace. So waiting here costs no memory.
             if memory.is_none() && replies::is_scarce() && reply.encoded_len() > SMALL_REPLY_BYTES {
                 drop(self.reserve_reply().await);
@@ -102,9 +102,9 @@ impl Call {
         // The other cases are boxed, so that they do not enlarge the future of every write.
         if memory.is_none() && committed.is_short() {
             let reply = Box::pin(context.read_short_reply(move |_| committed.read(&ToTheEnd))).await?;
-            return Ok(Response::new(message(context.header(reply.revision()), reply)));
+            return Ok(Response::new(message(header, reply)));
         }
-        Box::pin(self.long_reply_to_write(committed, memory, message)).await
+        Box::pin(self.long_reply_to_write(committed, memory, move |reply| message(header, reply))).await
     }
 
     /// Runs the write's deferred reads on a blocking thread, and sends the reply in chunks.
@@ -112,16 +112,15 @@ impl Call {
         &self,
         committed: Committed<T>,
         memory: Option<ReplyMemory>,
-        message: fn(Option<ResponseHeader>, T) -> M,
+        message: impl FnOnce(T) -> M + Send + 'static,
     ) -> Answered<M>
     where
-        T: HasRevision + Send + 'static,
+        T: Send + 'static,
         M: Message + Default + 'static,
     {
         let context = Arc::clone(&self.context);
         let read = move |permit: &BlockingReadPermit| {
-            let reply = committed.read(permit)?;
-            let reply = message(context.header(reply.revision()), reply);
+            let reply = message(committed.read(permit)?);
             let first = range::reply::message(&context.keyspace, &reply, permit);
             drop(reply);
 
