@@ -16,8 +16,6 @@ use rpc_state::metrics::build;
 #[derive(Clone, Debug)]
 pub enum Presence {
     Told(MemberCondition),
-    /// It answers, but its release does not know the question.
-    Older,
     /// `since` counts from the first failed probe of this member.
     Silent {
         why: String,
@@ -99,15 +97,9 @@ impl Membership {
         if let Some((why, since)) = self.peers.silence_of(id) {
             return Presence::Silent { why, since };
         }
-        let answer = timeout(self.peers.silence_timeout(), self.ask_for_condition(id)).await.ok().flatten();
-        answer.unwrap_or_else(|| Presence::Silent { why: "it does not answer".to_owned(), since: Duration::ZERO })
-    }
-
-    async fn ask_for_condition(&self, id: MemberId) -> Option<Presence> {
-        if let PeerAnswer::Condition(condition) = self.peers.ask(id, &PeerQuestion::Condition).await {
-            return Some(Presence::Told(condition));
+        match timeout(self.peers.silence_timeout(), self.peers.ask(id, &PeerQuestion::Condition)).await {
+            Ok(PeerAnswer::Condition(condition)) => Presence::Told(condition),
+            _ => Presence::Silent { why: "it does not answer".to_owned(), since: Duration::ZERO },
         }
-        // Every release knows this question.
-        matches!(self.peers.ask(id, &PeerQuestion::Members).await, PeerAnswer::Members(_)).then_some(Presence::Older)
     }
 }

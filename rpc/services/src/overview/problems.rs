@@ -60,14 +60,10 @@ pub fn condition(member: &Attendee) -> Option<&MemberCondition> {
 pub fn member_state(member: &Attendee) -> State {
     match &member.presence {
         Presence::Told(told) if told.trouble.is_some() || !told.has_leader => State::Troubled,
-        Presence::Told(_) | Presence::Older => State::Up,
+        Presence::Told(_) => State::Up,
         Presence::Silent { .. } => State::Down,
         Presence::Unstarted => State::Unstarted,
     }
-}
-
-fn answers(member: &Attendee) -> bool {
-    matches!(member.presence, Presence::Told(_) | Presence::Older)
 }
 
 impl HealthFacts<'_> {
@@ -80,7 +76,7 @@ impl HealthFacts<'_> {
     /// The number of further voters that may fail; `None` if the quorum is lost.
     pub fn spare_voters(&self) -> Option<usize> {
         let voters = self.members.iter().filter(|member| !member.is_learner);
-        voters.clone().filter(|voter| answers(voter)).count().checked_sub(voters.count() / 2 + 1)
+        voters.clone().filter(|voter| condition(voter).is_some()).count().checked_sub(voters.count() / 2 + 1)
     }
 
     /// All problems, the grave ones first.
@@ -175,7 +171,7 @@ impl HealthFacts<'_> {
                 format!("{name} is behind"),
                 format!("It lacks {lag} revisions. Check its disk and its link."),
             ),
-            Presence::Told(_) | Presence::Older => return None,
+            Presence::Told(_) => return None,
         })
     }
 
@@ -277,7 +273,6 @@ mod tests {
         let told = Presence::Told;
         for (presence, expected) in [
             (told(sound()), ""),
-            (Presence::Older, ""),
             (told(MemberCondition { revision: 40_000, ..sound() }), ""),
             (told(MemberCondition { revision: 39_999, ..sound() }), "c is behind"),
             (told(MemberCondition { has_leader: false, ..sound() }), "c has no leader"),
@@ -304,7 +299,7 @@ mod tests {
 
     #[test]
     fn no_removal_is_advised_without_a_quorum() {
-        let mut members = cluster(Presence::Unstarted, Presence::Older);
+        let mut members = cluster(Presence::Unstarted, Presence::Told(sound()));
         let advises_removal =
             |members: &[Attendee]| format!("{:?}", facts(members).problems()).contains("member remove");
         assert!(advises_removal(&members));
@@ -314,7 +309,7 @@ mod tests {
 
     #[test]
     fn a_learner_does_not_count_towards_the_majority() {
-        let mut members = cluster(silent(), Presence::Older);
+        let mut members = cluster(silent(), Presence::Told(sound()));
         assert_eq!(facts(&members).spare_voters(), Some(0));
         members.last_mut().expect("three members").is_learner = true;
         assert_eq!(headlines(&facts(&members)), "quorum lost, b is down");
@@ -322,7 +317,7 @@ mod tests {
 
     #[test]
     fn a_backup_that_is_late_or_fails_is_a_problem() {
-        let members = cluster(Presence::Older, Presence::Older);
+        let members = cluster(Presence::Told(sound()), Presence::Told(sound()));
         for (lag_seconds, failure, expected) in [
             (70, None, ""),
             (71, None, "the backup is late"),
@@ -338,7 +333,7 @@ mod tests {
 
     #[test]
     fn the_alarm_of_a_full_store_has_the_cause_and_the_next_step() {
-        let members = cluster(Presence::Older, Presence::Older);
+        let members = cluster(Presence::Told(sound()), Presence::Told(sound()));
         let alarms = &[Alarm { member: MemberId(3), kind: AlarmKind::NoSpace }];
         let problems = HealthFacts { alarms, full_store: Some("delete /a/"), ..facts(&members) }.problems();
         let advice: Vec<_> = problems.iter().map(|problem| &problem.advice).collect();
@@ -347,7 +342,7 @@ mod tests {
 
     #[test]
     fn grave_problems_come_first() {
-        let mut members = cluster(silent(), Presence::Older);
+        let mut members = cluster(silent(), Presence::Told(sound()));
         members.iter_mut().for_each(|member| member.is_leader = false);
         let alarms = &[Alarm { member: MemberId(3), kind: AlarmKind::Corrupt }];
         let facts = HealthFacts { alarms, full_store: Some("live data"), ..facts(&members) };
