@@ -39,25 +39,20 @@ pub(crate) async fn open(
         hash,
         inheritance,
     };
-    let flags = settings.node.clone();
-    let adoption = settings.adoption.clone();
-    let row = own_row(settings);
-    let policy = settings.history.clone();
-    let compaction_rule = settings.compaction_rule;
-    let backup = settings.backup.clone();
-    let memtable_follows_data = settings.memtable_follows_data;
-    let compresses = settings.compresses_values;
+    let settings = settings.clone();
     // Before a member answers the others, which compare their settings with its own.
-    backup.iter().for_each(|backup| state.backup.turn_on(backup));
+    settings.backup.iter().for_each(|backup| state.backup.turn_on(backup));
     let opened = tokio::task::spawn_blocking(move || {
-        let backup = backup.map(BucketBackup);
+        let row = own_row(&settings);
+        let backup = settings.backup.map(BucketBackup);
         let backup = backup.as_ref().map(|backup| backup as &dyn BackupSource);
-        let node = Start::new(opening, flags, &adoption, backup).run(row)?;
-        node.keyspace().server().set_compaction_rule(compaction_rule);
-        if memtable_follows_data {
+        let node = Start::new(opening, settings.node, &settings.adoption, backup).run(row)?;
+        node.keyspace().server().set_compaction_rule(settings.compaction_rule);
+        if settings.memtable_follows_data {
             node.keyspace().maintenance().size_memtable_by_data();
         }
-        for stored in [node.keyspace().compress_values(compresses), node.keyspace().keep_history(policy)] {
+        let keyspace = node.keyspace();
+        for stored in [keyspace.compress_values(settings.compresses_values), keyspace.keep_history(settings.history)] {
             match stored {
                 // A full disk must not stop the start: the setting follows when there is space.
                 Ok(()) | Err(storage::Error::NoSpace) => {}

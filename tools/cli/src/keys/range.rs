@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use clap::Args;
 use rpc_wire::pb::etcdserverpb::RangeRequest;
+use storage::{Key, KeyRange, RangeEnd};
 
 /// As a key, the first one; as an end, no end.
 const ZERO: Bytes = Bytes::from_static(&[0]);
@@ -45,7 +46,11 @@ impl WireRange {
     }
 
     pub(super) fn prefix(prefix: Bytes) -> WireRange {
-        if prefix.is_empty() { WireRange::ALL } else { WireRange { end: prefix_end(&prefix), key: prefix } }
+        match Key::new(prefix.clone()).map(|prefix| KeyRange::prefix(prefix).end) {
+            Ok(RangeEnd::Before(end)) => WireRange { key: prefix, end },
+            Ok(_) => WireRange { key: prefix, end: ZERO },
+            Err(_) => WireRange::ALL,
+        }
     }
 
     pub(super) fn request(&self) -> RangeRequest {
@@ -56,16 +61,4 @@ impl WireRange {
 /// The key that follows `key` directly.
 pub(super) fn successor(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
-}
-
-/// The first key above all that begin with `prefix`.
-fn prefix_end(prefix: &[u8]) -> Bytes {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if let Some(next) = last.checked_add(1) {
-            end.push(next);
-            return end.into();
-        }
-    }
-    ZERO
 }
