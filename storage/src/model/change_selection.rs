@@ -1,6 +1,7 @@
 //! How a reader selects stored changes before their values are loaded: one by one, or from a list made by key.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::model::change::Change;
 use crate::model::types::{Revision, RevisionPair};
@@ -25,9 +26,19 @@ impl Candidate<'_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Choice {
     Load,
+    /// Load the version that the change replaces too, if it is at hand. The change must lie above the compacted revision.
+    LoadWithPrevious,
     Skip,
     /// The read ends before this change.
     Stop,
+}
+
+/// A change that was chosen.
+#[derive(Debug)]
+pub(crate) struct LoadedChange {
+    pub(crate) change: Arc<Change>,
+    /// The key's version at the preceding revision, if that was asked for and was at hand. `None` says nothing.
+    pub(crate) previous: Option<Arc<Change>>,
 }
 
 /// The oldest changes of some keys. They arrive in any order, so a full list drops its newest revision to make room.

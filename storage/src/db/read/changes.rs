@@ -6,10 +6,10 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use redb::ReadableTable;
 
-use super::scan::ScannedRows;
+use super::scan::{ScanBuffer, ScannedRows};
 use super::value_chunks::PinnedValue;
 use crate::db::DbReader;
 use crate::db::file::errors::InTable;
@@ -17,7 +17,7 @@ use crate::db::schema::layout::{self, ChangeRow, ChangeValue, Indexed, Stored};
 use crate::db::schema::row_cursor::RowCursor;
 use crate::db::schema::tables::TableId;
 use crate::model::change::{Change, ChangeKind};
-use crate::model::change_selection::{Candidate, ChangeList, Choice};
+use crate::model::change_selection::{Candidate, ChangeList, Choice, LoadedChange};
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
 
@@ -90,7 +90,7 @@ impl DbReader {
         from: RevisionPair,
         upto: Revision,
         choose: &mut dyn FnMut(Candidate<'_>) -> Choice,
-        loaded: &mut Vec<Arc<Change>>,
+        loaded: &mut Vec<LoadedChange>,
     ) -> Result<bool, Error> {
         let seek = |at| self.changes.lower_bound(Bound::Included(layout::change_key(at).as_slice()));
         let mut rows = seek(from).in_table("history")?;
@@ -109,7 +109,7 @@ impl DbReader {
             let weight = weight(key.len(), value.len().unwrap_or(layout::INLINE_MAX_BYTES as u64));
 
             let choice = choose(Candidate { at, key, is_tombstone: value == ChangeValue::Tombstone, weight });
-            if choice != Choice::Load {
+            if matches!(choice, Choice::Skip | Choice::Stop) {
                 // A corrupt key must not make a watch skip its event. Loading verifies the other rows.
                 verified()?;
             }
@@ -125,11 +125,11 @@ impl DbReader {
                         rows.next().in_table("history")?;
                     }
                 }
-                Choice::Load => {
+                Choice::Load | Choice::LoadWithPrevious => {
                     if let Some(version) = PinnedValue::next(&mut rows, |_| true)?
                         && !self.is_compacted_delta(&version)?
                     {
-                        versions.push(self.fetched(version, &mut reader)?);
+                        versions.push((self.fetched(version, &mut reader)?, choice));
                     }
                     if versions.len() == JOINED_VERSIONS_MAX {
                         self.join_all(&std::mem::take(&mut versions), loaded)?;
@@ -144,37 +144,51 @@ impl DbReader {
 
     /// Appends the changes of `versions` to `loaded`. Their entries in `index` are read in its order, so that keys
     /// which lie close together share a descent.
-    fn join_all(&self, versions: &[PinnedValue<'_>], loaded: &mut Vec<Arc<Change>>) -> Result<(), Error> {
+    fn join_all(&self, versions: &[(PinnedValue<'_>, Choice)], loaded: &mut Vec<LoadedChange>) -> Result<(), Error> {
         let mut by_key = Vec::with_capacity(versions.len());
-        for version in versions.iter().rev() {
-            by_key.push((version.row()?.key, version));
+        for (version, choice) in versions.iter().rev() {
+            by_key.push((version.row()?.key, version, *choice));
         }
         // The sort is stable, so a key's newest version comes first, as in `index`.
-        by_key.sort_by_key(|(key, _)| *key);
+        by_key.sort_by_key(|(key, ..)| *key);
 
-        let first = loaded.len();
         let mut rows = RowCursor::new(&self.index, "index");
-        let mut buffer = BytesMut::new();
-        for (key, version) in by_key {
-            if buffer.capacity() < 256 && versions.len() > 8 {
-                buffer = BytesMut::with_capacity(4096);
-            }
+        let mut buffer = ScanBuffer::default();
+        let mut changes = Vec::with_capacity(versions.len());
+        let mut previous_values = Vec::new();
+        for (key, version, choice) in by_key {
             let start = layout::index_key_of(key, version.at);
             rows.skip_to(&start)?;
-
-            let mut change = None;
             if let Some((row_key, row)) = rows.peek()?
                 && layout::split_index_key(row_key.value())?.0 == layout::split_index_key(&start)?.0
-                && let (at, indexed) = layout::read_index_row(row_key.value(), row.value())?.newest(version.at)?
+                && let mut entries = layout::read_index_row(row_key.value(), row.value())?
+                && let (at, entry) = entries.newest(version.at)?
                 && at == version.at
             {
-                change = Some(joined(version, indexed, &mut buffer)?);
+                let change = joined(version, entry, &mut buffer)?;
+                let older = if choice == Choice::LoadWithPrevious { entries.next().transpose()? } else { None };
+                let previous = older.and_then(|(at, entry)| previous_of(&change, at, entry, &mut buffer));
+                if let (Some(_), Some((at, Indexed::Put { value: Stored::InChanges(_), .. }))) = (&previous, older) {
+                    previous_values.push((changes.len(), at));
+                }
+                changes.push((Arc::new(change), previous));
+            } else {
+                // The entry lies in `kept_index`, or is missing.
+                changes.push((Arc::new(self.change(version)?), None));
             }
-            // Otherwise the entry lies in `kept_index`, or is missing.
-            loaded.push(Arc::new(change.map_or_else(|| self.change(version), Ok)?));
         }
 
-        loaded.split_at_mut(first).1.sort_by_cached_key(|change| change.at);
+        self.each_value(&mut previous_values, |index, fetched| {
+            if let Some((_, Some(Change { kind: ChangeKind::Put { value, .. }, .. }))) = changes.get_mut(index) {
+                *value = fetched;
+            }
+        })?;
+
+        let first = loaded.len();
+        let shared =
+            |(change, previous): (_, Option<Change>)| LoadedChange { change, previous: previous.map(Arc::new) };
+        loaded.extend(changes.into_iter().map(shared));
+        loaded.split_at_mut(first).1.sort_by_cached_key(|loaded| loaded.change.at);
         Ok(())
     }
 
@@ -201,7 +215,7 @@ impl DbReader {
 
     /// Joins a version in `changes` with its entry in `index`.
     pub(super) fn change(&self, stored: &PinnedValue<'_>) -> Result<Change, Error> {
-        self.indexed(stored.row()?.key, stored.at, |version| joined(stored, version, &mut BytesMut::new()))
+        self.indexed(stored.row()?.key, stored.at, |version| joined(stored, version, &mut ScanBuffer::default()))
     }
 }
 
@@ -268,18 +282,28 @@ fn weight(key_len: usize, value_len: u64) -> usize {
     Change::OVERHEAD + key_len + u32::try_from(value_len).unwrap_or(u32::MAX) as usize
 }
 
-/// Builds a change from a version's rows in `changes` and its entry in `index`. Key and value are copied into the spare
-/// capacity of `buffer` if they fit, which saves two allocations.
-pub(crate) fn joined(stored: &PinnedValue<'_>, version: Indexed<'_>, buffer: &mut BytesMut) -> Result<Change, Error> {
+/// The version that `change` replaces, from the next older entry of its row. A value in `changes` is left empty. `None`
+/// also for a value that is far larger than the change, because the caller has counted only the change's weight.
+fn previous_of(change: &Change, at: RevisionPair, entry: Indexed<'_>, buffer: &mut ScanBuffer) -> Option<Change> {
+    let Indexed::Put { create, version, lease, value } = entry else { return None };
+    if change.creates_key() || at.main == change.at.main || entry.value_len() > 2 * change.weight() as u64 {
+        return None;
+    }
+    let value = if let Stored::Inline(value) = value { buffer.copy(value) } else { Bytes::new() };
+    Some(Change { key: change.key.clone(), at, kind: ChangeKind::Put { create, version, lease, value } })
+}
+
+/// Builds a change from a version's rows in `changes` and its entry in `index`.
+fn joined(stored: &PinnedValue<'_>, version: Indexed<'_>, buffer: &mut ScanBuffer) -> Result<Change, Error> {
     let at = stored.at;
     let ChangeRow { key, value: in_history } = stored.row()?;
-    let key = copy_into(buffer, key);
+    let key = buffer.copy(key);
     let kind = match (version, in_history) {
         (Indexed::Tombstone, ChangeValue::Tombstone) => ChangeKind::Tombstone,
         (Indexed::Put { create, version, lease, value }, in_history) => {
             let value = match (value, in_history) {
-                (Stored::Inline(value), ChangeValue::InIndex) => copy_into(buffer, value),
-                (Stored::InChanges(len), in_history) if in_history.len() == Some(len) => stored.value_in(buffer),
+                (Stored::Inline(value), ChangeValue::InIndex) => buffer.copy(value),
+                (Stored::InChanges(len), in_history) if in_history.len() == Some(len) => stored.value(),
                 _ => return Err(disagree(at)),
             };
             ChangeKind::Put { create, version, lease, value }
@@ -287,14 +311,6 @@ pub(crate) fn joined(stored: &PinnedValue<'_>, version: Indexed<'_>, buffer: &mu
         _ => return Err(disagree(at)),
     };
     Ok(Change { key, at, kind })
-}
-
-fn copy_into(buffer: &mut BytesMut, bytes: &[u8]) -> Bytes {
-    if bytes.len() > buffer.capacity() || bytes.is_empty() {
-        return Bytes::copy_from_slice(bytes);
-    }
-    buffer.extend_from_slice(bytes);
-    buffer.split().freeze()
 }
 
 pub(super) fn disagree(at: RevisionPair) -> Error {

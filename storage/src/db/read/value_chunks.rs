@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::iter;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use redb::{AccessGuard, Cursor, StorageError};
 
 use crate::db::file::errors::InTable;
@@ -139,15 +139,6 @@ impl<'a> PinnedValue<'a> {
     /// The length of the value.
     pub(crate) fn value_len(&self) -> usize {
         self.chunks().map(<[u8]>::len).sum()
-    }
-
-    /// A copy of the value, in the spare capacity of `buffer` if it fits.
-    pub(crate) fn value_in(&self, buffer: &mut BytesMut) -> Bytes {
-        if self.fetched.is_some() || self.value_len() > buffer.capacity() {
-            return self.value();
-        }
-        self.chunks().for_each(|chunk| buffer.extend_from_slice(chunk));
-        buffer.split().freeze()
     }
 
     /// A copy of the value.

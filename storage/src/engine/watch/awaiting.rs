@@ -13,17 +13,10 @@ pub(crate) enum Received {
 }
 
 impl WatchStream {
-    /// Like [`recv`](WatchStream::recv), with `.await`. Dropping the future loses no message.
+    /// Like [`recv`](WatchStream::recv), with `.await`. Dropping the future loses no message. `in_chunks` leaves a
+    /// large revision to the caller, as `catch_up_in_pieces` does.
     ///
     /// A watch that is behind reads the disk on the caller's thread, in bounded steps. Other tasks run between them.
-    pub async fn recv_async(&self) -> Result<Vec<WatchMessage>, Error> {
-        match self.receive(false).await? {
-            Received::Messages(messages) => Ok(messages),
-            Received::Large(_) => unreachable!("a large revision is returned only to a caller that reads in chunks"),
-        }
-    }
-
-    /// The same, but `in_chunks` leaves a large revision to the caller, as `catch_up_in_pieces` does.
     pub(crate) async fn receive(&self, in_chunks: bool) -> Result<Received, Error> {
         loop {
             // Asked before `take`, so that the last messages are not lost.

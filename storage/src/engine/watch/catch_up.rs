@@ -17,8 +17,7 @@ use crate::engine::watch::search::ChangeSearch;
 use crate::engine::watch::stream::WatchStream;
 use crate::engine::watch::{Event, REVISION_BYTES, STEP_BYTES, WatchMessage};
 use crate::locks::lock;
-use crate::model::change::Change;
-use crate::model::change_selection::Candidate;
+use crate::model::change_selection::{Candidate, LoadedChange};
 use crate::model::error::Error;
 use crate::model::types::Revision;
 
@@ -184,20 +183,21 @@ impl CatchUpStep {
     ) -> Result<Option<Revision>, Error> {
         let step_bytes = small!(STEP_BYTES, 1);
         let from = self.upto.next();
-        let mut search = ChangeSearch::new(&view.sources, readers, from, reached);
+        let mut search = ChangeSearch::new(view, readers, from, reached);
         let mut changes_bytes = 0;
 
         while self.bytes < step_bytes && !search.is_done() && !(search.is_spent() && self.upto >= from) {
             // Read the changes that will fill the step, if previous versions take the same share of it as so far.
             let bytes = self.bytes + self.open_bytes;
             let read_bytes = step_bytes.saturating_sub(bytes).saturating_mul(changes_bytes) / bytes.max(1);
-            for change in search.read(read_bytes.max(READ_BYTES_MIN))? {
+            for loaded in search.read(read_bytes.max(READ_BYTES_MIN))? {
+                let change = &loaded.change;
                 self.close_upto(Revision(change.at.main.0 - 1));
                 if self.bytes >= step_bytes {
                     return Ok(None);
                 }
 
-                self.add(view, &change, readers)?;
+                self.add(view, &loaded, readers)?;
                 changes_bytes += change.weight();
                 let is_first = self.bytes == 0;
                 if self.open_bytes > if is_first { whole_bytes_max } else { REVISION_BYTES } {
@@ -213,9 +213,10 @@ impl CatchUpStep {
     }
 
     /// Adds the events of a change to the open revision.
-    fn add(&mut self, view: &View, change: &Arc<Change>, readers: &Readers) -> Result<(), Error> {
+    fn add(&mut self, view: &View, loaded: &LoadedChange, readers: &Readers) -> Result<(), Error> {
+        let change = &loaded.change;
         debug_assert_eq!(change.at.main, self.upto.next(), "only one revision is open");
-        let mut cache = EventCache::default();
+        let mut cache = EventCache::of(loaded);
         let mut outcome = Ok(());
         readers.each_taking(Candidate::of(change), |index, reader| {
             if outcome.is_ok() {

@@ -11,6 +11,7 @@ use crate::engine::watch::registry::{Watcher, WatcherRegistry};
 use crate::engine::watch::watcher_set::WatcherSet;
 use crate::engine::watch::{Event, REVISION_BYTES, WatchSpec, weight};
 use crate::model::change::{Change, ChangeKind};
+use crate::model::change_selection::LoadedChange;
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
 use crate::mvcc::read::{FoundVersion, Sources};
@@ -135,6 +136,12 @@ pub(super) struct EventCache {
 }
 
 impl EventCache {
+    /// A cache that need not read the previous version, if that was loaded with the change.
+    pub(super) fn of(loaded: &LoadedChange) -> EventCache {
+        let with_previous = loaded.previous.clone().map(|previous| new_event(&loaded.change, Some(previous)));
+        EventCache { plain: None, with_previous }
+    }
+
     pub(super) fn event(&mut self, change: &Arc<Change>, prev_kv: bool, view: &View) -> Result<Arc<Event>, Error> {
         if prev_kv {
             return self.event_with_previous(change, view);

@@ -8,8 +8,7 @@ use crate::engine::watch::events::EventCache;
 use crate::engine::watch::mailbox::{Mailbox, Watch};
 use crate::engine::watch::readers::{CatchUpReader, Readers};
 use crate::engine::watch::{Event, STEP_BYTES, WatchStream};
-use crate::model::change::Change;
-use crate::model::change_selection::Choice;
+use crate::model::change_selection::{Choice, LoadedChange};
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair, WatchId};
 
@@ -127,12 +126,13 @@ impl RevisionReader {
         let mut bytes = 0;
         while bytes < STEP_BYTES && !self.is_done() {
             let (changes, last_read) = self.next_changes(&view)?;
-            for change in changes {
+            for loaded in changes {
+                let change = &loaded.change;
                 if bytes >= STEP_BYTES {
                     self.next = change.at;
                     return Ok(events);
                 }
-                let event = EventCache::default().event(&change, self.watch.spec.prev_kv, &view)?;
+                let event = EventCache::of(&loaded).event(change, self.watch.spec.prev_kv, &view)?;
                 bytes += change.weight() + event.previous_weight();
                 events.push(event);
             }
@@ -142,7 +142,7 @@ impl RevisionReader {
     }
 
     /// The watch's next changes, and the revision pair up to which they were read.
-    fn next_changes(&self, view: &View) -> Result<(Vec<Arc<Change>>, RevisionPair), Error> {
+    fn next_changes(&self, view: &View) -> Result<(Vec<LoadedChange>, RevisionPair), Error> {
         let mut bytes = 0;
         let mut last_read = None;
         let changes = view.sources.select_changes(self.next, self.last.main, &mut |change| {
@@ -154,7 +154,7 @@ impl RevisionReader {
                 return Choice::Skip;
             }
             bytes += change.weight;
-            Choice::Load
+            self.watch.choice(change, view.compacted)
         })?;
 
         let Some(last_read) = last_read else {

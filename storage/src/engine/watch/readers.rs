@@ -2,7 +2,7 @@
 
 use crate::engine::watch::WatchSpec;
 use crate::engine::watch::registry::WatcherRegistry;
-use crate::model::change_selection::Candidate;
+use crate::model::change_selection::{Candidate, Choice};
 use crate::model::types::{Revision, WatchId};
 
 /// An unsynced watch as a step has found it.
@@ -20,6 +20,11 @@ impl CatchUpReader {
     /// True if a change within the watch's range is an event for it.
     pub(super) fn takes(&self, change: Candidate<'_>) -> bool {
         self.takes_part && change.at.main >= self.next && self.spec.passes(change.is_tombstone)
+    }
+
+    /// What to load of a change that the watch takes.
+    pub(super) fn choice(&self, change: Candidate<'_>, compacted: Revision) -> Choice {
+        if self.spec.prev_kv && change.at.main > compacted { Choice::LoadWithPrevious } else { Choice::Load }
     }
 }
 
@@ -58,13 +63,5 @@ impl Readers {
                 }
             }
         });
-    }
-
-    /// True if the change is an event for some watch.
-    pub(super) fn any_takes(&self, change: Candidate<'_>) -> bool {
-        let takes = |index: &usize| self.all.get(*index).is_some_and(|reader| reader.takes(change));
-        let mut is_taken = false;
-        self.registry.matching(change.key, &mut |indexes| is_taken = is_taken || indexes.iter().any(takes));
-        is_taken
     }
 }

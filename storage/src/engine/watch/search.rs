@@ -9,15 +9,13 @@
 //! multiple of the cheaper way. For example, a watch of one key skips 16 changes, and then needs one seek.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use crate::engine::shared::View;
 use crate::engine::watch::STEP_BYTES;
 use crate::engine::watch::readers::Readers;
-use crate::model::change::Change;
-use crate::model::change_selection::{Candidate, ChangeList, Choice};
+use crate::model::change_selection::{Candidate, ChangeList, Choice, LoadedChange};
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
-use crate::mvcc::read::Sources;
 
 /// The rows that the scan skips before the first try of the index.
 const FIRST_SKIPPED_ROWS: usize = 16;
@@ -31,7 +29,7 @@ const PAGE_ROWS: usize = 16;
 
 /// The search of one step.
 pub(super) struct ChangeSearch<'a> {
-    sources: &'a Sources,
+    view: &'a View,
     readers: &'a Readers,
     /// Every event below this revision pair was returned.
     next: RevisionPair,
@@ -46,10 +44,10 @@ pub(super) struct ChangeSearch<'a> {
 }
 
 impl<'a> ChangeSearch<'a> {
-    pub(super) fn new(sources: &'a Sources, readers: &'a Readers, from: Revision, upto: Revision) -> ChangeSearch<'a> {
+    pub(super) fn new(view: &'a View, readers: &'a Readers, from: Revision, upto: Revision) -> ChangeSearch<'a> {
         let next = RevisionPair { main: from, sub: 0 };
         let index_due = small!(FIRST_SKIPPED_ROWS, 1);
-        ChangeSearch { sources, readers, next, upto, skipped_rows: 0, index_due, is_spent: false, listed: None }
+        ChangeSearch { view, readers, next, upto, skipped_rows: 0, index_due, is_spent: false, listed: None }
     }
 
     /// Every event up to this revision was returned.
@@ -72,26 +70,33 @@ impl<'a> ChangeSearch<'a> {
 
     /// The next changes that are events, in order, until they weigh `bytes_max`. There may be fewer, or none, although
     /// the search is not done. Errors: `Io`, `Corrupt`.
-    pub(super) fn read(&mut self, bytes_max: usize) -> Result<Vec<Arc<Change>>, Error> {
+    pub(super) fn read(&mut self, bytes_max: usize) -> Result<Vec<LoadedChange>, Error> {
         if self.listed.is_none() && self.skipped_rows >= self.index_due {
             self.try_index()?;
             return Ok(Vec::new());
         }
 
-        let (sources, from) = (self.sources, self.next);
+        let (view, from) = (self.view, self.next);
         let mut bytes = 0;
         let mut stopped_at = None;
-        let changes = sources.select_changes(from, self.upto, &mut |change| {
+        let changes = view.sources.select_changes(from, self.upto, &mut |change| {
             if bytes >= bytes_max || !self.admits(change) {
                 stopped_at = Some(change.at);
-                Choice::Stop
-            } else if self.readers.any_takes(change) {
-                bytes += change.weight;
-                Choice::Load
-            } else {
-                self.skipped_rows += (change.weight / ROW_BYTES).min(PAGE_ROWS);
-                Choice::Skip
+                return Choice::Stop;
             }
+
+            let mut choice = Choice::Skip;
+            self.readers.each_taking(change, |_, reader| {
+                if choice != Choice::LoadWithPrevious {
+                    choice = reader.choice(change, view.compacted);
+                }
+            });
+            if choice == Choice::Skip {
+                self.skipped_rows += (change.weight / ROW_BYTES).min(PAGE_ROWS);
+            } else {
+                bytes += change.weight;
+            }
+            choice
         })?;
 
         self.move_to(stopped_at);
@@ -131,7 +136,7 @@ impl<'a> ChangeSearch<'a> {
         for reader in self.readers.all.iter().filter(|reader| reader.takes_part) {
             let from = self.next.max(RevisionPair { main: reader.next, sub: 0 });
             if from.main <= list.upto {
-                self.sources.list_changes(&reader.spec.range, from, &mut list)?;
+                self.view.sources.list_changes(&reader.spec.range, from, &mut list)?;
             }
             if list.is_abandoned() {
                 return Ok(());

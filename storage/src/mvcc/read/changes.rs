@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::memtable::Memtable;
 use crate::model::change::Change;
-use crate::model::change_selection::{Candidate, ChangeList, Choice};
+use crate::model::change_selection::{Candidate, ChangeList, Choice, LoadedChange};
 use crate::model::error::Error;
 use crate::model::request::{KeyRange, RangeEnd};
 use crate::model::types::{Revision, RevisionPair};
@@ -54,7 +54,7 @@ impl Sources {
         mut from: RevisionPair,
         upto: Revision,
         choose: &mut dyn FnMut(Candidate<'_>) -> Choice,
-    ) -> Result<Vec<Arc<Change>>, Error> {
+    ) -> Result<Vec<LoadedChange>, Error> {
         let mut loaded = Vec::new();
         let flushed = self.db.applied().revision;
         if from.main <= flushed {
@@ -76,7 +76,7 @@ impl Sources {
                 visited!(chunk.len());
                 for change in chunk {
                     match choose(Candidate::of(&change)) {
-                        Choice::Load => loaded.push(change),
+                        Choice::Load | Choice::LoadWithPrevious => loaded.push(LoadedChange { change, previous: None }),
                         Choice::Skip => {}
                         Choice::Stop => return Ok(loaded),
                     }

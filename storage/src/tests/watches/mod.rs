@@ -2,6 +2,8 @@
 
 use super::*;
 
+mod catch_up_cost;
+mod catch_up_model;
 mod catching_up;
 mod large_events;
 mod small_steps;
