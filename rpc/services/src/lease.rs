@@ -2,6 +2,9 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
 use rpc_auth::Credentials;
@@ -32,7 +35,10 @@ impl LeaseService {
 const NO_LEASE_TTL: i64 = -1;
 /// The renewals of one stream that may be under way, or wait for a client that does not read. A client sends those of all
 /// its leases together, and on a member each takes round trips.
-const RENEWALS_AT_ONCE: usize = 32;
+const RENEWALS_AT_ONCE: usize = 64;
+/// How long a renewal waits if it arrives before its stream's last one is answered. More of them are likely to follow,
+/// and together they share an fsync or a round trip, and one write to the socket.
+const BURST_PAUSE: Duration = Duration::from_millis(2);
 
 #[tonic::async_trait]
 impl Lease for LeaseService {
@@ -66,7 +72,7 @@ impl Lease for LeaseService {
                 let credentials = credentials.clone();
                 async move { renew(&context, &credentials, request?.id).await }
             };
-            let answers = requests.map(renew).buffered(RENEWALS_AT_ONCE).boxed().take_until(Box::pin(stopping));
+            let answers = answer_in_batches(requests, renew).boxed().take_until(Box::pin(stopping));
             // The first error ends the stream.
             stream::unfold(Some(answers), |answers| async move {
                 let mut answers = answers?;
@@ -130,6 +136,30 @@ impl Lease for LeaseService {
     }
 }
 
+/// The answers to a stream's renewals, in their order. A client that awaits each answer meets no pause.
+fn answer_in_batches<R, A: Future>(
+    requests: impl Stream<Item = R>,
+    renew: impl FnMut(R) -> A,
+) -> impl Stream<Item = A::Output> {
+    let unanswered = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&unanswered);
+    let gather = move |batch: Vec<R>| {
+        let is_burst = counted.fetch_add(batch.len(), Relaxed) > 0;
+        async move {
+            // The next batch gathers during the pause.
+            if is_burst && batch.len() < RENEWALS_AT_ONCE {
+                tokio::time::sleep(BURST_PAUSE).await;
+            }
+            stream::iter(batch)
+        }
+    };
+
+    let batches = requests.ready_chunks(RENEWALS_AT_ONCE).then(gather);
+    batches.flatten().map(renew).buffered(RENEWALS_AT_ONCE).inspect(move |_| {
+        unanswered.fetch_sub(1, Relaxed);
+    })
+}
+
 /// Renews a lease; one that does not exist has a TTL of 0.
 async fn renew(
     context: &Arc<Context>,
@@ -153,4 +183,52 @@ async fn catch_up_and_renew(context: &Arc<Context>, credentials: &Credentials, i
         context.read_short(check).await?.map_err(status::refused)?;
     }
     Ok(context.config.node.renew(LeaseId(id), context.errors()).await?.unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+    use std::pin::pin;
+
+    use futures_util::FutureExt;
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    fn channel() -> (impl Fn(usize), impl Stream<Item = usize>) {
+        let (client, mut requests) = mpsc::unbounded_channel();
+        let send = move |request| client.send(request).expect("the stream is open");
+        (send, stream::poll_fn(move |context| requests.poll_recv(context)))
+    }
+
+    #[tokio::test]
+    async fn a_client_that_awaits_each_answer_meets_no_pause() {
+        let (send, requests) = channel();
+        let mut answers = pin!(answer_in_batches(requests, ready));
+        for request in 0..5 {
+            send(request);
+            assert_eq!(answers.next().now_or_never(), Some(Some(request)));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_burst_gathers_and_does_not_wait_for_a_slow_renewal() {
+        let (send, requests) = channel();
+        let (begin, mut begun) = mpsc::unbounded_channel();
+        let renew = move |request| {
+            begin.send(request).expect("the test listens");
+            pending::<()>()
+        };
+        let mut answers = pin!(answer_in_batches(requests, renew));
+        for request in 0..3 {
+            send(request);
+            assert_eq!(answers.next().now_or_never(), None);
+        }
+        assert_eq!((begun.try_recv().ok(), begun.try_recv().ok()), (Some(0), None));
+
+        tokio::select! {
+            _ = answers.next() => panic!("no renewal ends"),
+            rest = async { [begun.recv().await, begun.recv().await] } => assert_eq!(rest, [Some(1), Some(2)]),
+        }
+    }
 }
