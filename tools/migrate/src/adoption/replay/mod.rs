@@ -180,6 +180,8 @@ impl<'a> Replay<'a> {
         environment: &Environment,
     ) -> Result<Revision, ReplayError> {
         let clock = Arc::new(StoppedClock { wall_ms: environment.clock.wall_ms() });
+        // A replay reads few values twice, so the pages get the whole cache.
+        let options = Options { caches_values: false, ..options };
         // etcd has applied these deletions, so none may be refused.
         let builder = Keyspace::builder(dir).options(options).deletion_bytes(usize::MAX);
         let keyspace = builder.environment(Environment { clock, ..environment.clone() }).open().map_err(Error::from)?;
