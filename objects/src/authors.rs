@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use serde_json::{Map, Value};
 
 use crate::changes::PathSegment;
+use crate::json::value_at;
 
 /// Kubernetes selects the items of a list by one set of a few short fields. Selectors beyond these limits name nobody.
 const SELECTOR_BYTES_MAX: usize = 4096;
@@ -113,7 +114,7 @@ pub(crate) fn only_active(old: Option<&Value>, new: &Value) -> Option<String> {
 }
 
 fn entries(object: &Value) -> impl Iterator<Item = &Value> {
-    object.pointer("/metadata/managedFields").and_then(Value::as_array).into_iter().flatten()
+    value_at(object, "/metadata/managedFields").and_then(Value::as_array).into_iter().flatten()
 }
 
 fn name(entry: &Value) -> Option<String> {

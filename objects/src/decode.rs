@@ -1,5 +1,7 @@
 //! Turns a Kubernetes object in protobuf into the JSON that an apiserver gives for it.
 
+use std::time::Duration;
+
 use base64::prelude::{BASE64_STANDARD, Engine};
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
@@ -164,15 +166,6 @@ fn string(found: WireField<'_>) -> String {
 
 /// Nanoseconds in Go's notation.
 pub(crate) fn duration(nanos: i64) -> String {
-    const MINUTE: u64 = 60_000_000_000;
     let sign = if nanos < 0 { "-" } else { "" };
-    let nanos = nanos.unsigned_abs();
-    let minutes = nanos / MINUTE;
-    let seconds = (nanos % MINUTE) as f64 / 1e9;
-    match minutes {
-        0 if nanos == 0 => "0s".to_owned(),
-        0 => format!("{sign}{:?}", std::time::Duration::from_nanos(nanos)),
-        1..60 => format!("{sign}{minutes}m{seconds}s"),
-        _ => format!("{sign}{}h{}m{seconds}s", minutes / 60, minutes % 60),
-    }
+    format!("{sign}{}", ::text::duration::go_text(Duration::from_nanos(nanos.unsigned_abs())))
 }

@@ -4,7 +4,7 @@
 
 use crate::decode::type_of;
 use crate::frame::unframed;
-use crate::json::ObjectText;
+use crate::json::{ObjectText, PickedMembers};
 use crate::limits::Allowance;
 use crate::protobuf::{MAGIC, OBJECT, WireMessage, bytes_field, integer_field};
 use crate::schema::MESSAGES;
@@ -122,21 +122,23 @@ fn in_protobuf(envelope: &[u8], edit: ObjectEdit<'_>) -> Option<Vec<u8>> {
 fn in_json(stored: &[u8], edit: ObjectEdit<'_>) -> Option<Vec<u8>> {
     let text = str::from_utf8(stored).ok()?;
     let object = ObjectText::parse(text)?;
+    let members = object.pick(&["apiVersion", "kind", "metadata"]);
     let generation = edit.generation.map(|number| number.to_string());
     let mut of_metadata = DELETION.map(|(_, name)| (name, None)).to_vec();
     of_metadata.extend(generation.as_deref().map(|number| ("generation", Some(number))));
     let mut of_object = Vec::new();
     if let Some(living) = edit.living {
-        let living = ObjectText::parse(str::from_utf8(living).ok()?)?;
-        let word = |object: ObjectText<'_>, name| serde_json::from_str::<String>(object.get(name)?).ok();
-        if ["apiVersion", "kind"].into_iter().any(|name| word(living, name) != word(object, name)) {
+        let living =
+            ObjectText::parse(str::from_utf8(living).ok()?)?.pick(&["apiVersion", "kind", "metadata", "status"]);
+        let word = |object: &PickedMembers<'_>, name| serde_json::from_str::<String>(object.get(name)?).ok();
+        if ["apiVersion", "kind"].into_iter().any(|name| word(&living, name) != word(&members, name)) {
             return None;
         }
-        let metadata = living.inner("metadata")?;
+        let metadata = living.inner("metadata")?.pick(&IDENTITY.map(|(_, name)| name));
         of_metadata.extend(IDENTITY.map(|(_, name)| (name, metadata.get(name))));
         of_object.push(("status", living.get("status")));
     }
-    let metadata = object.inner("metadata")?.with(&of_metadata);
+    let metadata = members.inner("metadata")?.with(&of_metadata);
     of_object.push(("metadata", Some(&metadata)));
     let written = object.with(&of_object);
     Some(if written == text.trim() { stored.to_vec() } else { (written + "\n").into_bytes() })

@@ -11,6 +11,7 @@ use crate::limits::Allowance;
 use crate::long_numbers::unmarked;
 use crate::protobuf::{MAGIC, OBJECT, WireMessage, bytes_field, integer_field};
 use crate::schema::{MESSAGES, SchemaField};
+use crate::value::is_object;
 
 /// The tree that `encoded_like` takes. `None` if the value is no object, or too large or too deep for a tree.
 pub fn exact_tree(stored: &[u8]) -> Option<Value> {
@@ -22,8 +23,7 @@ pub fn exact_tree(stored: &[u8]) -> Option<Value> {
         json::tree(stored, allowance)?
     };
 
-    let is_object = ["/apiVersion", "/kind", "/metadata/name"].iter().all(|path| tree.pointer(path).is_some());
-    if is_object && !allowance.was_exceeded { Some(tree) } else { None }
+    if is_object(&tree) && !allowance.was_exceeded { Some(tree) } else { None }
 }
 
 /// A tree in the encoding of a stored object of its type, uncompressed. `None` if it does not fit that type.

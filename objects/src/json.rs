@@ -1,27 +1,43 @@
 //! Measures JSON before it becomes a tree, and reads and replaces the members of an object of any size and depth.
 
+use std::collections::BTreeMap;
+
+use memchr::memchr2;
 use serde::de::IgnoredAny;
 use serde_json::{Deserializer, Value};
 
 use crate::limits::{Allowance, ITEM_BYTES, MAP_BYTES, MEMBER_BYTES};
 use crate::long_numbers;
 
+/// The bytes of a text that lie outside its strings, each with its offset.
+pub(crate) fn outside_strings(text: &[u8]) -> impl Iterator<Item = (usize, u8)> {
+    let mut next = 0;
+    std::iter::from_fn(move || {
+        while *text.get(next)? == b'"' {
+            next += 1 + memchr2(b'"', b'\\', text.get(next + 1..)?)?;
+            while *text.get(next)? == b'\\' {
+                next += 2 + memchr2(b'"', b'\\', text.get(next + 2..)?)?;
+            }
+            next += 1;
+        }
+        next += 1;
+        Some((next - 1, *text.get(next - 1)?))
+    })
+    .fuse()
+}
+
 /// The bytes in memory that the tree of this text would take, without its strings.
 pub(crate) fn tree_bytes(text: &[u8]) -> usize {
     let mut bytes = 0;
-    let mut in_string = false;
     let mut is_new_map = false;
-    let mut letters = text.iter();
-    while let Some(letter) = letters.next() {
-        match (letter, in_string) {
-            (b'"', _) => in_string = !in_string,
-            (b'\\', true) => drop(letters.next()),
-            (b'{', false) => is_new_map = true,
-            (b':', false) if std::mem::take(&mut is_new_map) => bytes += MAP_BYTES + MEMBER_BYTES,
-            (b':', false) => bytes += MEMBER_BYTES - ITEM_BYTES,
-            (b',', false) => bytes += ITEM_BYTES,
+    for (_, letter) in outside_strings(text) {
+        match letter {
+            b'{' => is_new_map = true,
+            b':' if std::mem::take(&mut is_new_map) => bytes += MAP_BYTES + MEMBER_BYTES,
+            b':' => bytes += MEMBER_BYTES - ITEM_BYTES,
+            b',' => bytes += ITEM_BYTES,
             // A list begins with capacity for several items.
-            (b'[', false) => bytes += 2 * ITEM_BYTES,
+            b'[' => bytes += 2 * ITEM_BYTES,
             _ => {}
         }
     }
@@ -31,7 +47,16 @@ pub(crate) fn tree_bytes(text: &[u8]) -> usize {
 /// `None` if the text is no JSON, has more than 127 levels, or exceeds the allowance.
 pub(crate) fn tree(text: &[u8], allowance: &mut Allowance) -> Option<Value> {
     allowance.spend(tree_bytes(text))?;
-    serde_json::from_slice(&long_numbers::marked(text, allowance)?).ok()
+    serde_json::from_str(str::from_utf8(&long_numbers::marked(text, allowance)?).ok()?).ok()
+}
+
+/// Like `Value::pointer`, which allocates twice for each segment of the path.
+pub fn value_at<'a>(tree: &'a Value, path: &str) -> Option<&'a Value> {
+    path.split('/').skip(1).try_fold(tree, |parent, segment| match parent {
+        Value::Array(items) => items.get(segment.parse::<usize>().ok()?),
+        _ if segment.contains('~') => parent.get(segment.replace("~1", "/").replace("~0", "~")),
+        _ => parent.get(segment),
+    })
 }
 
 /// The text of a valid JSON object.
@@ -62,24 +87,34 @@ impl<'a> ObjectText<'a> {
         })
     }
 
-    /// Of two members with one name the last counts.
+    /// The members with these names, from one pass over the text. Of two with one name the last counts.
+    pub(crate) fn pick(self, names: &[&str]) -> PickedMembers<'a> {
+        let mut picked = BTreeMap::new();
+        for member in self.members().filter(|member| names.contains(&member.name.as_str())) {
+            picked.insert(member.name, member.value);
+        }
+        PickedMembers(picked)
+    }
+
     pub(crate) fn get(self, name: &str) -> Option<&'a str> {
-        self.members().filter(|member| member.name == name).last().map(|member| member.value)
+        self.pick(&[name]).get(name)
     }
 
     pub(crate) fn inner(self, name: &str) -> Option<ObjectText<'a>> {
-        self.get(name).filter(|value| value.starts_with('{')).map(ObjectText)
+        self.pick(&[name]).inner(name)
     }
 
     /// The object with some members set or removed. Sorted members stay sorted, as Kubernetes writes them.
     pub(crate) fn with(self, replaced: &[(&str, Option<&str>)]) -> String {
-        let mut added: Vec<_> = replaced.iter().filter(|(name, _)| self.get(name).is_none()).collect();
+        let present = self.pick(&Vec::from_iter(replaced.iter().map(|(name, _)| *name)));
+        let mut added: Vec<_> = replaced.iter().filter(|(name, _)| present.get(name).is_none()).collect();
         added.sort_unstable();
-        if replaced.iter().all(|(name, value)| self.get(name) == *value) {
+        if replaced.iter().all(|(name, value)| present.get(name) == *value) {
             return self.0.to_owned();
         }
         let mut added = added.into_iter().peekable();
-        let mut out = String::from("{");
+        let mut out = String::with_capacity(self.0.len());
+        out.push('{');
         let mut write = |quoted: &str, value: Option<&str>| {
             let comma = if out.len() > 1 { "," } else { "" };
             out.extend(value.into_iter().flat_map(|value| [comma, quoted, ":", value]));
@@ -93,6 +128,19 @@ impl<'a> ObjectText<'a> {
         }
         added.for_each(|(name, value)| write(&format!("\"{name}\""), *value));
         out + "}"
+    }
+}
+
+/// Some members of an object, by name.
+pub(crate) struct PickedMembers<'a>(BTreeMap<String, &'a str>);
+
+impl<'a> PickedMembers<'a> {
+    pub(crate) fn get(&self, name: &str) -> Option<&'a str> {
+        self.0.get(name).copied()
+    }
+
+    pub(crate) fn inner(&self, name: &str) -> Option<ObjectText<'a>> {
+        self.get(name).filter(|value| value.starts_with('{')).map(ObjectText)
     }
 }
 

@@ -34,8 +34,9 @@ mod yaml;
 pub use changes::{FieldChange, ValueChanges};
 pub use edit::{ObjectEdit, active_namespace, edited, with_owners_of, without_owners};
 pub use encryption::EncryptionKey;
+pub use json::value_at;
 pub use limits::{length_and_hash, memory_needed};
-pub use text::{escaped_json, escaped_json_text, escaped_line, escaped_text};
+pub use text::{escaped_json, escaped_json_line, escaped_json_text, escaped_line, escaped_text};
 pub use value::{ReadableValue, has_kubernetes_magic};
 
 /// The calls with which the undo edits an object and encodes it again.

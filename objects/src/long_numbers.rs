@@ -12,6 +12,7 @@ use std::sync::LazyLock;
 use serde::de::IgnoredAny;
 use serde_json::{Number, Value};
 
+use crate::json::outside_strings;
 use crate::limits::Allowance;
 
 /// A float keeps any number with so many digits.
@@ -48,23 +49,14 @@ pub(crate) fn marked<'a>(json: &'a [u8], allowance: &mut Allowance) -> Option<Co
 
 /// The byte ranges of the numbers outside of strings.
 fn numbers(json: &[u8]) -> impl Iterator<Item = Range<usize>> {
-    let mut letters = json.iter().enumerate().peekable();
-    let mut in_string = false;
+    let mut letters = outside_strings(json).peekable();
     std::iter::from_fn(move || {
-        loop {
-            match (letters.next()?, in_string) {
-                ((_, b'"'), _) => in_string = !in_string,
-                ((_, b'\\'), true) => drop(letters.next()),
-                ((start, b'-' | b'0'..=b'9'), false) => {
-                    let mut end = start + 1;
-                    while letters.next_if(|(_, letter)| b"0123456789+-.eE".contains(letter)).is_some() {
-                        end += 1;
-                    }
-                    return Some(start..end);
-                }
-                _ => {}
-            }
+        let (start, _) = letters.find(|(_, letter)| matches!(letter, b'-' | b'0'..=b'9'))?;
+        let mut end = start + 1;
+        while letters.next_if(|(at, letter)| *at == end && b"0123456789+-.eE".contains(letter)).is_some() {
+            end += 1;
         }
+        Some(start..end)
     })
 }
 

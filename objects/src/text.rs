@@ -1,9 +1,13 @@
 //! Escapes the characters with which a stored text could steer a terminal or reorder a line.
 
+use serde::Serialize;
 use serde_json::Value;
 
 use crate::limits::can_be_indented;
 use crate::long_numbers::unmarked;
+
+/// The bytes that are tested together, with vector instructions.
+const BLOCK_BYTES: usize = 32;
 
 /// Control characters, separators of lines, marks of direction, and the characters that YAML forbids.
 pub(crate) fn is_unsafe(letter: char) -> bool {
@@ -23,15 +27,9 @@ pub fn escaped_text(bytes: impl AsRef<[u8]>) -> String {
 }
 
 fn escaped(bytes: &[u8], kept: &str) -> String {
-    let mut out = String::new();
+    let mut out = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            if is_unsafe(letter) && !kept.contains(letter) {
-                out.extend(letter.encode_utf8(&mut [0; 4]).as_bytes().escape_ascii().map(char::from));
-            } else {
-                out.push(letter);
-            }
-        }
+        push_escaped(&mut out, chunk.valid(), kept, |letter| letter.to_string().as_bytes().escape_ascii().to_string());
         out.extend(chunk.invalid().escape_ascii().map(char::from));
     }
     out
@@ -39,8 +37,16 @@ fn escaped(bytes: &[u8], kept: &str) -> String {
 
 /// JSON, on one line or indented, with every unsafe character as `\uXXXX`. Megabytes of indentation are left out.
 pub fn escaped_json(value: &Value, indented: bool) -> String {
-    let json = if indented && can_be_indented(value) { format!("{value:#}") } else { value.to_string() };
-    with_json_escapes(&unmarked(json))
+    if indented && can_be_indented(value) {
+        with_json_escapes(&unmarked(format!("{value:#}")))
+    } else {
+        escaped_json_line(value)
+    }
+}
+
+/// The same on one line, for a tree or a structure that contains trees.
+pub fn escaped_json_line(value: &impl Serialize) -> String {
+    with_json_escapes(&unmarked(serde_json::to_string(value).expect("the names of members are strings")))
 }
 
 /// The same for the text of valid JSON, on one line. Its numbers and the order of its members stay as they are.
@@ -50,13 +56,28 @@ pub fn escaped_json_text(json: &str) -> String {
 }
 
 fn with_json_escapes(json: &str) -> String {
-    let mut out = String::new();
-    for letter in json.chars() {
-        if is_unsafe(letter) && letter != '\n' {
-            out.push_str(&format!("\\u{:04x}", u32::from(letter)));
-        } else {
-            out.push(letter);
-        }
-    }
+    let mut out = String::with_capacity(json.len());
+    push_escaped(&mut out, json, "\n", |letter| format!("\\u{:04x}", u32::from(letter)));
     out
+}
+
+/// Appends a text, with `escape` for each unsafe character that is not `kept`.
+fn push_escaped(out: &mut String, text: &str, kept: &str, escape: fn(char) -> String) {
+    let is_printable = |block: &&[u8]| block.iter().fold(true, |all, byte| all & matches!(byte, b' '..=b'~'));
+    let mut rest = text;
+    while !rest.is_empty() {
+        let printable_len = rest.as_bytes().chunks(BLOCK_BYTES).take_while(is_printable).map(<[u8]>::len).sum();
+        let (printable, doubtful) = rest.split_at(printable_len);
+        out.push_str(printable);
+
+        let mut letters = doubtful.chars();
+        for letter in letters.by_ref().take(BLOCK_BYTES) {
+            if is_unsafe(letter) && !kept.contains(letter) {
+                out.push_str(&escape(letter));
+            } else {
+                out.push(letter);
+            }
+        }
+        rest = letters.as_str();
+    }
 }

@@ -19,6 +19,11 @@ pub fn has_kubernetes_magic(stored: &[u8]) -> bool {
     [MAGIC, CBOR_MAGIC, FRAME_MAGIC, ENCRYPTED_MAGIC].iter().any(|magic| stored.starts_with(magic))
 }
 
+/// True for the tree of a Kubernetes object.
+pub(crate) fn is_object(tree: &Value) -> bool {
+    ["/apiVersion", "/kind", "/metadata/name"].iter().all(|path| json::value_at(tree, path).is_some())
+}
+
 /// A stored value in its most readable form.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ReadableValue {
@@ -66,14 +71,12 @@ impl ReadableValue {
             }
             return ReadableValue::opaque(stored);
         };
+        if !text.trim_start().starts_with(['{', '[']) {
+            return ReadableValue::Text(text.to_owned());
+        }
         match json::tree(stored, &mut allowance) {
-            Some(json)
-                if ["/apiVersion", "/kind", "/metadata/name"].iter().all(|path| json.pointer(path).is_some()) =>
-            {
-                ReadableValue::Object(json)
-            }
-            Some(json @ (Value::Object(_) | Value::Array(_))) => ReadableValue::Json(json, text.to_owned()),
-            Some(_) => ReadableValue::Text(text.to_owned()),
+            Some(json) if is_object(&json) => ReadableValue::Object(json),
+            Some(json) => ReadableValue::Json(json, text.to_owned()),
             None => outline::object(text).map_or_else(|| ReadableValue::Text(text.to_owned()), ReadableValue::Object),
         }
     }
@@ -103,7 +106,8 @@ impl ReadableValue {
         }
     }
 
-    pub(crate) fn tree(&self) -> Cow<'_, Value> {
+    /// Like `json`, without a copy of the tree.
+    pub fn tree(&self) -> Cow<'_, Value> {
         match self {
             ReadableValue::Object(json) | ReadableValue::Json(json, _) => Cow::Borrowed(json),
             ReadableValue::Text(text) | ReadableValue::Opaque(text) => Cow::Owned(text.as_str().into()),

@@ -4,6 +4,7 @@
 
 mod bounds;
 mod encodings;
+mod scanning;
 
 use kit::Rng;
 use serde_json::{Value, json};
