@@ -1,6 +1,7 @@
 //! Cuts the long answers of the history into chunks, by key or by revision.
 
 use std::cell::Cell;
+use std::collections::VecDeque;
 use std::ops::Bound::{self, Excluded, Included};
 
 use bytes::Bytes;
@@ -17,6 +18,8 @@ const CHUNK_BYTES: usize = 256 << 10;
 const CHUNK_KEYS: usize = 512;
 /// The versions that one walk of the index finds. Their revision pairs wait in memory.
 const VERSIONS_MAX: usize = 20_000;
+/// The bytes of the keys that wait beside those pairs. Further keys are read again.
+const HELD_KEY_BYTES_MAX: usize = 512 << 10;
 /// The versions that one step in the order of revisions looks at.
 const STEP_VERSIONS: usize = 4096;
 
@@ -80,11 +83,13 @@ pub(super) struct KeyWalk {
     from: Option<Bytes>,
     at: Revision,
     kind: WalkKind,
+    /// The keys that the next chunk looks at. Large values fill a chunk with few.
+    step_keys: usize,
 }
 
 impl KeyWalk {
     pub(super) fn new(keys: &KeyFilter, at: Revision, kind: WalkKind) -> KeyWalk {
-        KeyWalk { from: Some(keys.range.start.bytes().clone()), at, kind }
+        KeyWalk { from: Some(keys.range.start.bytes().clone()), at, kind, step_keys: CHUNK_KEYS }
     }
 
     /// Both sides of a key; `None` if the answer leaves it out.
@@ -119,14 +124,16 @@ impl ChangeChunks for KeyWalk {
             view.check(older)?;
         }
         let (found, next) =
-            view.scan(&KeyRange { start: Key::new(from)?, ..keys.range.clone() }, self.at, CHUNK_KEYS)?;
+            view.scan(&KeyRange { start: Key::new(from)?, ..keys.range.clone() }, self.at, self.step_keys)?;
+        self.step_keys = CHUNK_KEYS.min(self.step_keys + self.step_keys / 4 + 1);
         self.from = next.map(|next| keys.namespace.as_ref().and_then(|scan| scan.skip(&next)).unwrap_or(next));
         let mut chunk = GrowingChunk::default();
         let passes = keys.test();
-        for found in found.iter().filter(|found| passes(found.key())) {
+        for (nth, found) in found.iter().enumerate().filter(|(_, found)| passes(found.key())) {
             let key = found.key().clone();
             if chunk.bytes >= CHUNK_BYTES {
                 self.from = Some(key);
+                self.step_keys = nth;
                 break;
             }
             if let Some(sides) = self.sides(view, found)? {
@@ -147,7 +154,7 @@ pub(super) struct VersionWalk {
     needed: Vec<Revision>,
     /// The revision pairs that are still to be searched; `None` after the last.
     window: Option<RevisionRange>,
-    found: std::vec::IntoIter<RevisionPair>,
+    found: FoundChanges,
     /// The versions that a walk of the index reads.
     walk_cost: usize,
     /// The versions that may be read in order until a walk would have been cheaper.
@@ -162,6 +169,32 @@ pub(super) struct VersionWalk {
 
 type RevisionRange = (Bound<RevisionPair>, Bound<RevisionPair>);
 
+/// The changes that wait for their chunk.
+#[derive(Default)]
+struct FoundChanges {
+    places: VecDeque<RevisionPair>,
+    /// The keys of the first places.
+    keys: VecDeque<Bytes>,
+    key_bytes: usize,
+}
+
+impl FoundChanges {
+    fn push(&mut self, at: RevisionPair, key: &[u8]) {
+        self.places.push_back(at);
+        self.key_bytes += size_of::<Bytes>() + key.len();
+        if self.key_bytes <= HELD_KEY_BYTES_MAX {
+            self.keys.push_back(Bytes::copy_from_slice(key));
+        }
+    }
+
+    /// `None` also if the change is no longer stored.
+    fn pop(&mut self, view: &HistoryView) -> Result<Option<(RevisionPair, Bytes)>, Error> {
+        let Some(at) = self.places.pop_front() else { return Ok(None) };
+        let key = self.keys.pop_front().map_or_else(|| view.key_at(at), |key| Ok(Some(key)))?;
+        Ok(key.map(|key| (at, key)))
+    }
+}
+
 impl VersionWalk {
     pub(super) fn new(request: &pb::VersionsRequest, upto: Revision) -> VersionWalk {
         VersionWalk {
@@ -170,7 +203,7 @@ impl VersionWalk {
                 Included(RevisionPair { main: Revision(request.from), sub: 0 }),
                 Included(RevisionPair::last_of(upto)),
             )),
-            found: Vec::new().into_iter(),
+            found: FoundChanges::default(),
             walk_cost: 0,
             credit: 0,
             in_order: request.in_order,
@@ -192,9 +225,9 @@ impl VersionWalk {
     ) -> Result<Option<RevisionPair>, Error> {
         let passes = keys.test();
         let cost = Cell::new(0);
-        let wanted = |key: &[u8]| {
+        let wanted = |key: &[u8], is_deletion: bool| {
             cost.set(cost.get() + 1);
-            passes(key)
+            (is_deletion || !self.deletions_only) && passes(key)
         };
         let wanted_versions = if self.deletions_only { u64::MAX } else { self.left };
         let limit = usize::try_from(wanted_versions).unwrap_or(usize::MAX).clamp(CHUNK_KEYS, VERSIONS_MAX);
@@ -205,17 +238,15 @@ impl VersionWalk {
 
         let mut found = Vec::new();
         for range in &ranges {
-            let places = view.places(range, &wanted, window, self.newest_first, limit, permit)?;
-            found.extend(places.into_iter().map(|(at, _)| at));
+            found.extend(view.places_by_kind(range, &wanted, window, self.newest_first, limit, permit)?);
             found.sort_by(|one, other| if self.newest_first { other.cmp(one) } else { one.cmp(other) });
             found.truncate(limit);
         }
 
         self.walk_cost = self.walk_cost.max(cost.get());
         self.credit = self.walk_cost;
-        let last = found.get(limit - 1).copied();
-        self.found = found.into_iter();
-        Ok(last)
+        found.iter().for_each(|(at, key)| self.found.push(*at, key));
+        Ok(found.get(limit - 1).map(|(at, _)| *at))
     }
 
     /// The same, in the order of revisions.
@@ -226,19 +257,26 @@ impl VersionWalk {
         window: RevisionRange,
     ) -> Result<Option<RevisionPair>, Error> {
         let passes = keys.test();
-        let mut found = Vec::new();
         let last = view.changes_in_order(window, self.newest_first, STEP_VERSIONS, &mut |at, key| {
-            found.extend((keys.range.contains(key) && passes(key)).then_some(at));
+            if keys.range.contains(key) && passes(key) {
+                self.found.push(at, key);
+            }
         })?;
-        let saved = found.len() * self.walk_cost / VERSIONS_MAX;
+        let saved = self.found.places.len() * self.walk_cost / VERSIONS_MAX;
         self.credit = (self.credit + saved).saturating_sub(STEP_VERSIONS).min(self.walk_cost);
-        self.found = found.into_iter();
         Ok(last)
     }
 
-    fn change(&self, view: &HistoryView, version: &PastVersion) -> Result<pb::Change, Error> {
-        let key = version.key();
-        let at = version.place();
+    /// `None` if the version is no longer kept, or not wanted.
+    fn change(&self, view: &HistoryView, key: Bytes, at: RevisionPair) -> Result<Option<pb::Change>, Error> {
+        // A deletion is mostly its key's newest version.
+        let newest = view.get(&key, if self.deletions_only { RevisionPair::last_of(view.current()) } else { at })?;
+        let is_made_again = newest.as_ref().is_some_and(|newest| newest.place() > at);
+        let version = if is_made_again { view.get(&key, at)? } else { newest };
+        let is_wanted =
+            |version: &PastVersion| version.place() == at && (version.is_deletion() || !self.deletions_only);
+        let Some(version) = version.filter(is_wanted) else { return Ok(None) };
+
         let side = |version: Option<&PastVersion>| {
             if self.keys_only {
                 Ok(ChangeSide::without_value(version))
@@ -246,13 +284,12 @@ impl VersionWalk {
                 self.on_corruption.fetch(view, version)
             }
         };
-        let previous = view.get(key, RevisionPair::last_of(Revision(at.main.0 - 1)))?;
-        let newest = if self.deletions_only { view.get(key, RevisionPair::last_of(view.current()))? } else { None };
-        Ok(pb::Change {
+        let previous = view.get(&key, RevisionPair::last_of(Revision(at.main.0 - 1)))?;
+        Ok(Some(pb::Change {
             moment: Some(moment(view, at.main)?),
-            is_made_again: newest.is_some_and(|newest| newest.place() > at),
-            ..values::change(key.clone(), [side(previous.as_ref())?, side(Some(version))?])
-        })
+            is_made_again,
+            ..values::change(key, [side(previous.as_ref())?, side(Some(&version))?])
+        }))
     }
 }
 
@@ -266,7 +303,8 @@ impl ChangeChunks for VersionWalk {
         if self.left == 0 {
             return Ok(None);
         }
-        if self.found.len() == 0 {
+        if self.found.places.is_empty() {
+            self.found = FoundChanges::default();
             let Some((low, high)) = self.window else { return Ok(None) };
             let last = if self.credit > 0 || self.in_order || keys.is_everything() {
                 self.read_on(view, keys, (low, high))?
@@ -277,14 +315,10 @@ impl ChangeChunks for VersionWalk {
         }
         self.needed.iter().try_for_each(|revision| view.check(*revision))?;
         let mut chunk = GrowingChunk::default();
-        for _ in 0..CHUNK_KEYS {
-            let Some(at) = self.found.next() else { break };
-            let Some(key) = view.key_at(at)? else { continue };
-            let Some(version) = view.get(&key, at)?.filter(|version| version.place() == at) else { continue };
-            if self.deletions_only && !version.is_deletion() {
-                continue;
-            }
-            chunk.push(self.change(view, &version)?, permit)?;
+        for _ in 0..CHUNK_KEYS.min(self.found.places.len()) {
+            let Some((at, key)) = self.found.pop(view)? else { continue };
+            let Some(change) = self.change(view, key, at)? else { continue };
+            chunk.push(change, permit)?;
             self.left -= 1;
             if self.left == 0 || chunk.bytes >= CHUNK_BYTES {
                 break;
@@ -320,6 +354,12 @@ mod tests {
         }
     }
 
+    fn open(directory: &tempfile::TempDir) -> Keyspace {
+        let environment =
+            Environment { fs: Arc::new(RealFs), clock: Arc::new(SystemClock::new()), entropy: Arc::new(SystemEntropy) };
+        Keyspace::open(directory.path(), Options::standard(), environment).unwrap()
+    }
+
     fn key(path: &str) -> Key {
         Key::new(format!("/r/{path}")).unwrap()
     }
@@ -343,11 +383,36 @@ mod tests {
     }
 
     #[test]
+    fn long_keys_fill_chunks_and_the_held_keys_without_a_loss() {
+        let directory = tempfile::tempdir().unwrap();
+        let keyspace = open(&directory);
+        let paths = Vec::from_iter((0..400).map(|nth| format!("{nth:03}{}", "x".repeat(nth * 20))));
+        paths.chunks(100).for_each(|some| put(&keyspace, some.iter().cloned()));
+        keyspace.flush().unwrap();
+        let written = keyspace.revision();
+        let deletion = DeleteRange { range: KeyRange::prefix(key("")), prev_kv: false };
+        keyspace.txn(Txn { success: vec![Op::DeleteRange(deletion)], ..Txn::default() }).wait().unwrap();
+
+        let keys = KeyFilter::new(KeyRange::prefix(key("")), Bytes::new(), b"");
+        let check = |walk: &mut dyn ChangeChunks| {
+            let mut found = Vec::new();
+            while let Some(chunk) = walk.next(&keyspace.history(), &keys, &StepCount::default()).unwrap() {
+                found.extend(chunk.into_iter().map(|change| change.key));
+            }
+            assert!(found.into_iter().eq(paths.iter().map(|path| key(path).bytes().clone())));
+        };
+        check(&mut KeyWalk::new(&keys, written, WalkKind::Range { keys_only: false, with_deleted: false }));
+        for in_order in [false, true] {
+            let request = pb::VersionsRequest { in_order, ..Default::default() };
+            check(&mut VersionWalk::new(&request, written));
+            check(&mut VersionWalk::new(&pb::VersionsRequest { deletions_only: true, ..request }, keyspace.revision()));
+        }
+    }
+
+    #[test]
     fn the_work_for_a_namespace_does_not_grow_with_the_store() {
         let directory = tempfile::tempdir().unwrap();
-        let environment =
-            Environment { fs: Arc::new(RealFs), clock: Arc::new(SystemClock::new()), entropy: Arc::new(SystemEntropy) };
-        let keyspace = Keyspace::open(directory.path(), Options::standard(), environment).unwrap();
+        let keyspace = open(&directory);
         OWN.iter().for_each(|path| put(&keyspace, [(*path).to_owned()].into_iter()));
         let deletion = DeleteRange { range: KeyRange::single(key("a.io/ws/shop/a")), prev_kv: false };
         keyspace.txn(Txn { success: vec![Op::DeleteRange(deletion)], ..Txn::default() }).wait().unwrap();

@@ -3,6 +3,7 @@
 use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
 use std::ops::{Bound, RangeBounds};
+use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 
@@ -17,6 +18,7 @@ use crate::model::request::{At, Key, KeyRange, RangeEnd};
 use crate::model::types::{Revision, RevisionPair};
 use crate::mvcc::apply::time::StoreTime;
 use crate::mvcc::apply::txn::check_at;
+use crate::mvcc::read::times::SharedTime;
 use crate::mvcc::read::{FoundVersion, Sources};
 
 /// The keys that are read under one lock of a memtable.
@@ -35,6 +37,8 @@ pub struct HistoryView {
     current: Revision,
     bytes_max: u64,
     time: StoreTime,
+    /// The last answer of `time_of`. A search takes dozens of reads, and a listing asks for neighbouring revisions.
+    last_time: Mutex<Option<SharedTime>>,
 }
 
 /// A put or a deletion, without its value. Only the view that found it can fetch the value.
@@ -102,6 +106,7 @@ impl ServerHandle<'_> {
             retained,
             current: head.revision,
             time: head.time,
+            last_time: Mutex::new(None),
             bytes_max: head.retention.bytes_max(head.disk.steady_limit()),
         }
     }
@@ -192,7 +197,13 @@ impl HistoryView {
 
     /// The time of a revision, up to a second early; `None` if it is not known, as for imported revisions.
     pub fn time_of(&self, revision: Revision) -> Result<Option<u64>, Error> {
-        self.keyspace.while_open(|| self.sources.time_of(revision))
+        self.keyspace.while_open(|| {
+            let mut last = self.last_time.lock().unwrap_or_else(PoisonError::into_inner);
+            match &*last {
+                Some(known) if known.revisions.contains(&revision) => Ok(known.time_ms),
+                _ => Ok(last.insert(self.sources.shared_time_of(revision, self.current)?).time_ms),
+            }
+        })
     }
 
     /// The newest version of a key at or below a revision pair, unless that version ended below the key's oldest
@@ -260,15 +271,28 @@ impl HistoryView {
         limit: usize,
         permit: &dyn ReadPermit,
     ) -> Result<Vec<(RevisionPair, Bytes)>, Error> {
+        self.places_by_kind(range, &|key, _| wanted(key), revision_range, newest_first, limit, permit)
+    }
+
+    /// Like `places`, but `wanted` also learns whether the version is a deletion.
+    pub fn places_by_kind(
+        &self,
+        range: &KeyRange,
+        wanted: &dyn Fn(&[u8], bool) -> bool,
+        revision_range: (Bound<RevisionPair>, Bound<RevisionPair>),
+        newest_first: bool,
+        limit: usize,
+        permit: &dyn ReadPermit,
+    ) -> Result<Vec<(RevisionPair, Bytes)>, Error> {
         self.keyspace.while_open(|| {
             let rank = |at: RevisionPair| {
                 if newest_first { RevisionPair { main: Revision(-at.main.0), sub: -at.sub } } else { at }
             };
             let mut first = BinaryHeap::new();
-            let mut meet = |key: &Bytes, at: RevisionPair| {
+            let mut meet = |key: &Bytes, at: RevisionPair, is_deletion: bool| {
                 let is_new = first.len() < limit;
-                let counts = revision_range.contains(&at) && at.main <= self.current && wanted(key);
-                if counts {
+                let counts = revision_range.contains(&at) && at.main <= self.current && wanted(key, is_deletion);
+                if counts && (is_new || first.peek().is_some_and(|(last, _)| rank(at) < *last)) {
                     first.push((rank(at), key.clone()));
                 }
                 if first.len() > limit {
@@ -278,13 +302,18 @@ impl HistoryView {
             };
             let start = range.start.bytes();
             let end = end_of(range);
-            self.sources.db.each_version(start, end.as_deref(), &mut |key, version| meet(key, version.at))?;
+            self.sources
+                .db
+                .each_version(start, end.as_deref(), &mut |key, version| meet(key, version.at, version.tombstone))?;
             for memtable in self.sources.memtables() {
                 let mut next = Some(start.clone());
                 while let Some(start) = next {
                     let scanned = memtable.scan(&start, end.as_deref(), RevisionPair::MAX, STEP_KEYS);
                     for newest in &scanned.found {
-                        memtable.revision_pairs_of(&newest.key).into_iter().try_for_each(|at| meet(&newest.key, at))?;
+                        let versions = memtable.revision_pairs_of(&newest.key).into_iter();
+                        for change in versions.filter_map(|at| memtable.get(&newest.key, at)) {
+                            meet(&newest.key, change.at, change.is_tombstone())?;
+                        }
                     }
                     next = scanned.horizon;
                 }

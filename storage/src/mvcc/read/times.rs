@@ -17,6 +17,13 @@ use crate::mvcc::read::Sources;
 /// A time in milliseconds since 1970, and the revision that the store had reached then.
 type Mark = (u64, Revision);
 
+/// The time of some revisions.
+#[derive(Debug)]
+pub(crate) struct SharedTime {
+    pub(crate) time_ms: Option<u64>,
+    pub(crate) revisions: RangeInclusive<Revision>,
+}
+
 /// True if two successive marks begin an undated stretch.
 pub fn begins_undated(first: (u64, Revision), second: (u64, Revision)) -> bool {
     second == (first.0.saturating_add(1), first.1)
@@ -109,6 +116,17 @@ impl Sources {
         // The mark may be the second or the last one of a stretch.
         let stretch = self.undated_at(time_ms.saturating_sub(1), revision)?;
         Ok(stretch.is_none_or(|stretch| *stretch.end() < revision).then_some(time_ms))
+    }
+
+    /// The time of a revision, and revisions up to `current` that certainly share it.
+    pub(crate) fn shared_time_of(&self, revision: Revision, current: Revision) -> Result<SharedTime, Error> {
+        let time_ms = self.time_of(revision)?;
+        let Some(marked_ms) = time_ms else { return Ok(SharedTime { time_ms, revisions: revision..=revision }) };
+
+        // The mark's own revision may end an undated stretch.
+        let first = self.mark_at(marked_ms)?.map_or(revision, |(_, marked)| marked.next().min(revision));
+        let last = self.marks(time_ms, 1)?.pop().map_or(current, |(_, next)| Revision(next.0 - 1).min(current));
+        Ok(SharedTime { time_ms, revisions: first..=last })
     }
 
     /// The first known time from a revision on.

@@ -76,6 +76,33 @@ fn after_a_correction_a_time_gives_the_right_revision_or_those_around_it() {
 }
 
 #[test]
+fn the_time_of_a_revision_does_not_depend_on_the_questions_before() {
+    let rng = &mut kit::Rng::new(kit::seed());
+    let machine = Machine::new(1);
+    let keyspace = machine.open().unwrap();
+    for step_ms in [0, 8 * HOUR, -8 * HOUR, 0] {
+        machine.clock.step(step_ms);
+        for _ in 0..3 {
+            // These share their mark with the next write.
+            keyspace.put(put("a", "")).wait().unwrap();
+            keyspace.put(put("b", "")).wait().unwrap();
+            write(&machine, &keyspace, rng, 1);
+        }
+    }
+
+    let revisions = (1..=keyspace.revision().0).map(Revision);
+    let times: Vec<_> = revisions.map(|revision| (revision, keyspace.history().time_of(revision).unwrap())).collect();
+    assert!(times.iter().skip(2).any(|(_, time_ms)| time_ms.is_none()), "some are undated");
+    for (earlier, _) in &times {
+        for (revision, time_ms) in &times {
+            let view = keyspace.history();
+            view.time_of(*earlier).unwrap();
+            assert_eq!(view.time_of(*revision).unwrap(), *time_ms, "{revision} after {earlier}");
+        }
+    }
+}
+
+#[test]
 fn a_clock_that_boots_in_the_past_twice_and_returns_in_two_jumps_makes_nothing_old() {
     let rng = &mut kit::Rng::new(kit::seed());
     let machine = Machine::new(1);
