@@ -1,19 +1,38 @@
 //! Prints results, and asks the user.
 
 use std::fmt::Display;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
+use std::sync::LazyLock;
 
 use objects::escaped_line;
+use parking_lot::Mutex;
 
 use crate::error::CommandError;
 
+/// Standard output. It holds only the rows of `print_row`.
+static STDOUT: LazyLock<Mutex<BufWriter<Stdout>>> = LazyLock::new(|| {
+    let capacity = if io::stdout().is_terminal() { 0 } else { ROWS_BYTES_MAX };
+    Mutex::new(BufWriter::with_capacity(capacity, io::stdout()))
+});
+const ROWS_BYTES_MAX: usize = 32 << 10;
+
 /// Writes to stdout at once.
 pub(crate) fn write(bytes: &[u8]) -> Result<(), CommandError> {
-    io::stdout().write_all(bytes).and_then(|()| io::stdout().flush()).map_err(CommandError::Output)
+    let mut out = STDOUT.lock();
+    out.write_all(bytes).and_then(|()| out.flush()).map_err(CommandError::Output)
 }
 
 pub(crate) fn print(line: impl Display) -> Result<(), CommandError> {
     write(format!("{line}\n").as_bytes())
+}
+
+/// Prints a row of a long listing. Unless stdout is a terminal, the row may wait for the next `print` or `flush`.
+pub(crate) fn print_row(row: impl Display) -> Result<(), CommandError> {
+    writeln!(STDOUT.lock(), "{row}").map_err(CommandError::Output)
+}
+
+pub(crate) fn flush() -> Result<(), CommandError> {
+    write(&[])
 }
 
 /// Prints a line about work that is done. A closed pipe must not turn that into a failure.

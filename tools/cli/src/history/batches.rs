@@ -5,7 +5,7 @@ use tools_history_client::{BatchEntry, ChangeBatch, ChangeList, ChangeStory, Nea
 
 use super::HistoryRun;
 use super::listing::print_date;
-use crate::console::{counted, print};
+use crate::console::{counted, print, print_row};
 use crate::error::CommandError;
 
 /// The changes that a batch prints, and those of a steady writer or outside the chosen keys.
@@ -174,7 +174,7 @@ impl HistoryRun<'_> {
         let rows = Vec::from_iter(rows.take(if is_brief { BRIEF_ROWS_MAX } else { ROWS_MAX }));
         for entry in &rows {
             print_date(entry.moment, listing.day)?;
-            print(&entry.text)?;
+            print_row(&entry.text)?;
         }
         if batch.count > rows.len() {
             print(format_args!("and {} more in this batch (--all lists them)", batch.count - rows.len()))?;

@@ -10,6 +10,7 @@ use tools_history_client::{ClientError, pb};
 
 use super::HistoryRun;
 use crate::client::{self, Resumption};
+use crate::console;
 use crate::error::{CommandError, note};
 
 const PAUSE: Duration = Duration::from_millis(250);
@@ -75,6 +76,7 @@ async fn print_news(
             && let Some(story) = story
         {
             inquiry.print_story(&story, day)?;
+            console::flush()?;
         }
     }
     position.complete(now);

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use clap::{ArgGroup, Args, value_parser};
-use objects::{FieldChange, escaped_json, escaped_line};
+use objects::{FieldChange, escaped_line};
 use tools_history_client::when::{self, When};
 use tools_history_client::{ChangeStory, Deletions, HistoryExtent, LastChangeKind, pb};
 
@@ -11,7 +11,7 @@ use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
 use super::{ChangeView, HistoryRequest, HistoryRun, StatusView, deleted, follow};
 use crate::arguments::{Format, WithSources, formats};
 use crate::backup::past::PastFlags;
-use crate::console::{counted, print};
+use crate::console::{counted, print, print_row};
 use crate::error::CommandError;
 
 const HELP: &str = "The name after \"by\" is a tool, not a person: the field manager that owns the changed fields.
@@ -324,15 +324,15 @@ impl HistoryRun<'_> {
 
     pub(super) fn print_story(&self, story: &ChangeStory, day: &mut Option<String>) -> Result<(), CommandError> {
         if self.question.view.output == Format::Json {
-            return print(escaped_json(&story.json(self.question.view.show_secrets), false));
+            return print_row(story.json(self.question.view.show_secrets));
         }
         print_date(story.change.moment.unwrap_or_default(), day)?;
-        print(self.story_text(story))
+        print_row(self.story_text(story))
     }
 
     pub(super) fn story_text(&self, story: &ChangeStory) -> String {
         let key = escaped_line(&story.change.key);
-        let headline = if let Some(pb::Moment { revision, time_ms }) = story.change.moment {
+        let mut text = if let Some(pb::Moment { revision, time_ms }) = story.change.moment {
             let time = when::spelt(time_ms, "%T").unwrap_or_else(|| "earlier ".to_owned());
             let key = if self.selection.is_one_key() { String::new() } else { key + "  " };
             let generation = story.generation().map(|number| format!("  (generation {number})")).unwrap_or_default();
@@ -348,7 +348,8 @@ impl HistoryRun<'_> {
             }
             fields => self.field_lines(fields, || story.is_of_secret()),
         };
-        [vec![headline], fields].concat().join("\n")
+        text.extend(fields.iter().flat_map(|line| ["\n", line]));
+        text
     }
 }
 

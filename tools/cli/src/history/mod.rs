@@ -20,6 +20,7 @@ use tools_history_client::{ClientError, HistoryExtent, KeySelection, KubeRegistr
 use crate::arguments::{Format, WithSources, spelt};
 use crate::backup::past::{self, PastFlags, PastNeed};
 use crate::client::{self, Client};
+use crate::console;
 use crate::error::CommandError;
 use arguments::{KeyChoice, ServerFlags};
 
@@ -119,7 +120,7 @@ impl<'a> HistoryRequest<'a> {
                 let selection = self.confine(self.select(&client, registry).await?.among(clusters))?;
                 work(HistoryRun { question: self, client: &mut client, selection, hole_end }).await
             };
-            let outcome = done.await;
+            let outcome = done.await.and(console::flush());
             outcome.map_err(|error| self.explain(&client, error))
         })
     }
@@ -261,6 +262,7 @@ impl HistoryRun<'_> {
 
     /// Follows a listing whose heading had the gaps of `resolved`: warns of the busy ones that have grown since.
     async fn warn_of_later_gaps(&self, resolved: &pb::ResolveResponse, from: i64) -> Result<(), CommandError> {
+        console::flush()?;
         let mut gaps = self.ask_for(When::AgoMs(0), false).await?.gaps;
         let only_deletions = self.question.view.only_deletions;
         gaps.retain(|gap| gap.is_busy && !resolved.gaps.contains(gap) && !(only_deletions && gap.keeps_deletions));

@@ -9,14 +9,9 @@ use crate::error::{CommandError, note};
 
 /// Prints the commands. Returns the line of the failure if an action has no command.
 pub(super) async fn print_commands(inquiry: &HistoryRun<'_>, plan: &UndoPlan) -> Result<Option<String>, CommandError> {
-    if !inquiry.question.view.show_secrets {
-        let refusal = "the commands would contain the values of Secrets: add --show-secrets";
-        plan.each_action(
-            inquiry.client,
-            |action| !action.deletes(),
-            |action| if action.is_secret() { Err(CommandError::from(refusal.to_owned())) } else { Ok(()) },
-        )
-        .await?;
+    if !inquiry.question.view.show_secrets && plan.actions.iter().any(|action| !action.deletes() && action.is_secret())
+    {
+        return Err("the commands would contain the values of Secrets: add --show-secrets".into());
     }
 
     plan.left_out_lines(&inquiry.selection).iter().for_each(|line| note(format_args!("left out {line}")));
@@ -29,18 +24,14 @@ pub(super) async fn print_commands(inquiry: &HistoryRun<'_>, plan: &UndoPlan) ->
     }
 
     let mut missing = 0;
-    plan.each_action(
-        inquiry.client,
-        |_| true,
-        |action| match action.kubectl_command(inquiry.selection.kube_registry()) {
-            Ok(command) => print(command),
-            Err(why) => {
-                note(format_args!("no command for {}: {why}", escaped_line(&action.key)));
-                missing += 1;
-                Ok(())
-            }
-        },
-    )
+    plan.each_action(inquiry.client, |action| match action.kubectl_command(inquiry.selection.kube_registry()) {
+        Ok(command) => print(command),
+        Err(why) => {
+            note(format_args!("no command for {}: {why}", escaped_line(&action.key)));
+            missing += 1;
+            Ok(())
+        }
+    })
     .await?;
     if missing == 0 {
         return Ok(None);

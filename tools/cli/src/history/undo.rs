@@ -15,7 +15,7 @@ use super::undo_request::{SEVERAL_KEYS, Undoable};
 use super::{ChangeView, HistoryRequest, HistoryRun, patch};
 use crate::arguments::{Format, WithSources, formats};
 use crate::backup::past::PastFlags;
-use crate::console::{confirm, counted, print, summarize};
+use crate::console::{self, confirm, counted, print, print_row, summarize};
 use crate::error::{CommandError, note};
 use crate::interruption::CaughtSignals;
 use crate::progress::ProgressLine;
@@ -471,8 +471,8 @@ async fn why_nothing(
 /// The warnings come last, next to the question.
 async fn print_plan(inquiry: &HistoryRun<'_>, plan: &UndoPlan) -> Result<(), CommandError> {
     plan.each_step(inquiry.client, |action| {
-        print(action.line())?;
-        inquiry.field_lines(&action.fields(), || action.is_secret()).iter().try_for_each(print)
+        print_row(action.line())?;
+        inquiry.field_lines(&action.fields(), || action.is_secret()).iter().try_for_each(print_row)
     })
     .await?;
 
@@ -483,8 +483,10 @@ async fn print_plan(inquiry: &HistoryRun<'_>, plan: &UndoPlan) -> Result<(), Com
     };
     left_out.iter().try_for_each(|line| print(format_args!("left out  {line}")))?;
     print_losses(plan)?;
-    plan.warnings.iter().try_for_each(|(key, text)| print(format_args!("warning: {}: {text}", escaped_line(key))))?;
+    plan.warnings
+        .iter()
+        .try_for_each(|(key, text)| print_row(format_args!("warning: {}: {text}", escaped_line(key))))?;
     plan.notes.iter().try_for_each(|note| print(format_args!("warning: {note}")))?;
     spared(plan).try_for_each(|line| print(format_args!("note: {line} more")))?;
-    if plan.actions.iter().any(|action| action.replaces_object()) { print(ADMISSION) } else { Ok(()) }
+    if plan.actions.iter().any(|action| action.replaces_object()) { print(ADMISSION) } else { console::flush() }
 }

@@ -1,6 +1,6 @@
 //! `sternpost load`: writes the keys of a file.
 //!
-//! Only the last of four steps writes, and each passes its keys to the next in a temporary file:
+//! Only the last of four steps writes, and each reads the keys from a temporary file:
 //!
 //! 1. Read the file, and check it.
 //! 2. Compare it with the store, and print the changes.
@@ -144,17 +144,40 @@ impl From<serde_json::Error> for LoadError {
     }
 }
 
-/// The keys of a checked file, under their new prefix.
+/// The keys of a checked file.
 struct WantedKeys {
-    keys: KeySpool,
+    given: KeySpool,
+    old_prefix: String,
+    new_prefix: String,
     lack_values: bool,
     has_cluster: bool,
     revision: Option<i64>,
 }
 
+impl WantedKeys {
+    /// The keys under their new prefix.
+    fn all(&mut self) -> io::Result<impl Iterator<Item = io::Result<KeyValue>>> {
+        let moved = |stored: KeyValue| {
+            let rest = stored.key.get(self.old_prefix.len()..).expect("each key has the old prefix");
+            KeyValue { key: [self.new_prefix.as_bytes(), rest].concat().into(), ..stored }
+        };
+        Ok(self.given.keys()?.map(move |stored| stored.map(moved)))
+    }
+
+    /// The keys of `changes`, which has them in the same order, with their values.
+    fn changed(&mut self, changes: &mut KeySpool) -> io::Result<impl Iterator<Item = io::Result<KeyValue>>> {
+        let mut all = self.all()?;
+        Ok(changes.keys()?.map(move |change| {
+            let change = change?;
+            let wanted = all.find(|wanted| !wanted.as_ref().is_ok_and(|wanted| wanted.key != change.key));
+            Ok(KeyValue { value: wanted.expect("each change is of a wanted key")?.value, ..change })
+        }))
+    }
+}
+
 /// What differs between the file and the store.
 struct Comparison {
-    /// The keys to write, each with the `mod_revision` and lease that it has now.
+    /// The keys to write, without values, each with the `mod_revision` and lease that it has now.
     changes: KeySpool,
     overwrites: u64,
     creates_cluster: bool,
@@ -203,8 +226,7 @@ fn read_file(args: &LoadArgs) -> Result<WantedKeys, LoadError> {
     }
 
     let old_prefix = old_prefix(args, facts.prefix)?;
-    let new_prefix = args.prefix.as_ref().unwrap_or(&old_prefix);
-    let mut moved = KeySpool::new()?;
+    let new_prefix = args.prefix.as_ref().unwrap_or(&old_prefix).clone();
     let mut has_cluster = false;
     for stored in given.keys()? {
         let stored = stored?;
@@ -213,11 +235,10 @@ fn read_file(args: &LoadArgs) -> Result<WantedKeys, LoadError> {
             Some([]) if new_prefix.is_empty() => return Err(LoadError::Emptied(escaped_line(stored.key))),
             Some(rest) => [new_prefix.as_bytes(), rest].concat(),
         };
-        if *new_prefix != old_prefix && is_encrypted_for_key(&stored.value) {
+        if new_prefix != old_prefix && is_encrypted_for_key(&stored.value) {
             return Err(LoadError::Encrypted(escaped_line(stored.key)));
         }
         has_cluster |= key.ends_with(SYSTEM_NAMESPACE);
-        moved.push(&KeyValue { key: key.into(), ..stored })?;
     }
 
     if facts.is_partial {
@@ -226,7 +247,14 @@ fn read_file(args: &LoadArgs) -> Result<WantedKeys, LoadError> {
     if facts.lacks_values {
         note("all values in the file are empty, as after etcdctl's --keys-only");
     }
-    Ok(WantedKeys { keys: moved, lack_values: facts.lacks_values, has_cluster, revision: facts.revision })
+    Ok(WantedKeys {
+        given,
+        old_prefix,
+        new_prefix,
+        lack_values: facts.lacks_values,
+        has_cluster,
+        revision: facts.revision,
+    })
 }
 
 fn is_encrypted_for_key(value: &[u8]) -> bool {
@@ -245,12 +273,17 @@ fn old_prefix(args: &LoadArgs, of_file: Option<String>) -> Result<String, LoadEr
     Ok(old)
 }
 
-async fn load(client: &mut Client, wanted: WantedKeys, args: &LoadArgs, written: &mut u64) -> Result<(), LoadError> {
-    let WantedKeys { mut keys, lack_values, has_cluster, revision: seen } = wanted;
+async fn load(
+    client: &mut Client,
+    mut wanted: WantedKeys,
+    args: &LoadArgs,
+    written: &mut u64,
+) -> Result<(), LoadError> {
+    let WantedKeys { lack_values, has_cluster, revision: seen, .. } = wanted;
     let Comparison { mut changes, overwrites, creates_cluster, revision: current } =
-        compare(client, &mut keys, args).await?;
+        compare(client, &mut wanted, args).await?;
     let creations = changes.count - overwrites;
-    let kept = keys.count - changes.count;
+    let kept = wanted.given.count - changes.count;
     print(format_args!("{creations} to create, {overwrites} to overwrite, {kept} to leave"))?;
     let must_raise = has_cluster && !args.no_bump && seen.map_or(creates_cluster, |seen| current < seen);
     if args.dry_run {
@@ -268,7 +301,8 @@ async fn load(client: &mut Client, wanted: WantedKeys, args: &LoadArgs, written:
         return Err(LoadError::Unconfirmed(counted(overwrites, "key")));
     }
 
-    in_transactions(client, &mut changes, LoadStep::Rehearse, |_, _| Ok(())).await?;
+    let count = changes.count;
+    in_transactions(client, wanted.changed(&mut changes)?, count, LoadStep::Rehearse, |_, _| Ok(())).await?;
     if must_ask {
         confirm(&format!("Overwrite {}?", counted(overwrites, "key")), "nothing was written").await?;
     }
@@ -282,7 +316,7 @@ async fn load(client: &mut Client, wanted: WantedKeys, args: &LoadArgs, written:
     }
 
     let mut signals = CaughtSignals::catch()?;
-    let writing = in_transactions(client, &mut changes, LoadStep::Write, |batch, reply| {
+    let writing = in_transactions(client, wanted.changed(&mut changes)?, count, LoadStep::Write, |batch, reply| {
         if !reply.succeeded {
             return Err(LoadError::Conflict(named(batch)));
         }
@@ -300,12 +334,13 @@ async fn load(client: &mut Client, wanted: WantedKeys, args: &LoadArgs, written:
     Ok(())
 }
 
-async fn compare(client: &mut Client, keys: &mut KeySpool, args: &LoadArgs) -> Result<Comparison, LoadError> {
+async fn compare(client: &mut Client, keys: &mut WantedKeys, args: &LoadArgs) -> Result<Comparison, LoadError> {
     let mut compared = Comparison { changes: KeySpool::new()?, overwrites: 0, creates_cluster: false, revision: 0 };
     let mut printer = KeyPrinter::new();
     let leased = if args.leased { LeasedKeys::Write } else { LeasedKeys::Withhold };
 
-    in_transactions(client, keys, LoadStep::Compare, |batch, reply| {
+    let count = keys.given.count;
+    in_transactions(client, keys.all()?, count, LoadStep::Compare, |batch, reply| {
         compared.revision = reply.header.map_or(0, |header| header.revision);
         for (wanted, found) in batch.iter().zip(reply.responses) {
             let Some(Response::ResponseRange(mut found)) = found.response else {
@@ -327,7 +362,12 @@ async fn compare(client: &mut Client, keys: &mut KeySpool, args: &LoadArgs) -> R
                 printer.line(format!("{:<10}{key}", if exists { "overwrite" } else { "create" }))?;
                 compared.overwrites += u64::from(exists);
                 compared.creates_cluster |= !exists && wanted.key.ends_with(SYSTEM_NAMESPACE);
-                compared.changes.push(&KeyValue { mod_revision, lease, ..wanted.clone() })?;
+                compared.changes.push(&KeyValue {
+                    key: wanted.key.clone(),
+                    mod_revision,
+                    lease,
+                    ..KeyValue::default()
+                })?;
             }
         }
         Ok(printer.flush()?)
@@ -339,13 +379,13 @@ async fn compare(client: &mut Client, keys: &mut KeySpool, args: &LoadArgs) -> R
 /// Sends the keys in transactions that the server accepts, and gives each with its reply to `answered`.
 async fn in_transactions(
     client: &mut Client,
-    spool: &mut KeySpool,
+    mut unread: impl Iterator<Item = io::Result<KeyValue>>,
+    key_count: u64,
     step: LoadStep,
     mut answered: impl FnMut(&[KeyValue], TxnResponse) -> Result<(), LoadError>,
 ) -> Result<(), LoadError> {
-    let all = usize::try_from(spool.count).ok();
+    let all = usize::try_from(key_count).ok();
     let mut progress = ProgressLine::new(if step == LoadStep::Write { "wrote" } else { "checked" }, "keys");
-    let mut unread = spool.keys()?;
     let mut waiting = Vec::<KeyValue>::new();
     let mut keys_max = TXN_KEYS;
     let mut done = 0;

@@ -10,6 +10,8 @@ use tokio::net::unix::pipe;
 
 use crate::error::CommandError;
 
+const BUFFER_BYTES: usize = 64 << 10;
+
 /// Whether a key is printed with its value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shown {
@@ -25,7 +27,10 @@ pub(super) struct KeyPrinter {
 
 impl KeyPrinter {
     pub(super) fn new() -> KeyPrinter {
-        KeyPrinter { out: BufWriter::new(io::stdout()), is_terminal: io::stdout().is_terminal() }
+        KeyPrinter {
+            out: BufWriter::with_capacity(BUFFER_BYTES, io::stdout()),
+            is_terminal: io::stdout().is_terminal(),
+        }
     }
 
     /// Prints bytes that need no escaping.

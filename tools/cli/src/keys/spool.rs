@@ -9,6 +9,7 @@ use bytes::Bytes;
 use prost::Message;
 use rpc_wire::pb::mvccpb::KeyValue;
 
+const BUFFER_BYTES: usize = 256 << 10;
 /// One pass of the search for a repeated key holds about this many bytes.
 const PASS_BYTES: u64 = 16 << 20;
 /// The memory of a key in that search, beside its bytes.
@@ -25,7 +26,7 @@ pub(super) struct KeySpool {
 impl KeySpool {
     /// The file has no name, so no other user can read it, and a crash leaves nothing.
     pub(super) fn new() -> io::Result<KeySpool> {
-        let file = BufWriter::new(tempfile::tempfile().map_err(with_advice)?);
+        let file = BufWriter::with_capacity(BUFFER_BYTES, tempfile::tempfile().map_err(with_advice)?);
         Ok(KeySpool { file, count: 0, key_bytes: 0, last_key: Bytes::new(), is_ascending: true })
     }
 
@@ -35,14 +36,17 @@ impl KeySpool {
         self.is_ascending &= self.last_key < stored.key;
         self.last_key = stored.key.clone();
 
-        let record = [&stored.encoded_len().to_le_bytes()[..], &stored.encode_to_vec()].concat();
-        self.file.write_all(&record).map_err(with_advice)
+        let record = stored.encode_to_vec();
+        self.file
+            .write_all(&record.len().to_le_bytes())
+            .and_then(|()| self.file.write_all(&record))
+            .map_err(with_advice)
     }
 
     /// Reads the keys from the first on. Push none afterwards.
     pub(super) fn keys(&mut self) -> io::Result<impl Iterator<Item = io::Result<KeyValue>>> {
         self.file.rewind().map_err(with_advice)?;
-        let mut file = BufReader::new(self.file.get_ref());
+        let mut file = BufReader::with_capacity(BUFFER_BYTES, self.file.get_ref());
         Ok((0..self.count).map(move |_| read_record(&mut file).map_err(with_advice)))
     }
 

@@ -61,8 +61,8 @@ impl BatchEntry {
         };
 
         let is_deletion = kind == WriteKind::Deletion;
-        let deleted = if is_deletion { before.as_ref().map(|last| ReadableValue::of(&last.value)) } else { None };
-        let object = deleted.as_ref().or(story.value.as_ref()).and_then(ReadableValue::object).unwrap_or(&Value::Null);
+        let deleted = if is_deletion { story.old.as_ref() } else { None };
+        let object = deleted.or(story.value.as_ref()).and_then(ReadableValue::object).unwrap_or(&Value::Null);
         let tool = if is_deletion { program_of(object) } else { story.changes.authors.join(", ") };
         // Helm writes as both `Helm` and `helm`.
         let tool = escaped_line(tool.to_lowercase());

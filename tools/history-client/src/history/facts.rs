@@ -3,7 +3,7 @@
 use std::fmt;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use objects::{ReadableValue, escaped_line, has_kubernetes_magic};
+use objects::{ReadableValue, escaped_line, has_kubernetes_magic, value_at};
 use serde_json::Value;
 
 use super::bookkeeping::{MANAGERS, UNDO_MANAGER, are_controllers, is_manual};
@@ -67,9 +67,10 @@ pub(crate) struct ObjectFacts {
     /// The name of the PersistentVolume that it is or claims.
     pub(crate) volume: Option<String>,
     /// As a PersistentVolume, the uid of its claim.
-    pub(crate) claim_uid: String,
+    pub(crate) claim_uid: Box<str>,
     /// As a ConfigMap or a Secret, a hash of its data.
     data_hash: Option<u64>,
+    pub(crate) is_secret: bool,
     /// It is a Secret that Kubernetes deletes while its ServiceAccount is missing.
     pub(crate) is_account_token: bool,
     /// As a Job or a CronJob, it is neither finished nor suspended.
@@ -113,11 +114,11 @@ impl fmt::Display for OwnerLink {
 }
 
 pub(crate) fn text<'a>(object: &'a Value, path: &str) -> &'a str {
-    object.pointer(path).and_then(Value::as_str).unwrap_or_default()
+    value_at(object, path).and_then(Value::as_str).unwrap_or_default()
 }
 
 pub(crate) fn items<'a>(object: &'a Value, path: &str) -> &'a [Value] {
-    object.pointer(path).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+    value_at(object, path).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
 impl ObjectFacts {
@@ -127,22 +128,31 @@ impl ObjectFacts {
 
     /// Like `of`, for a key with this folder of the registry. There, everything but objects and JSON is opaque.
     pub(crate) fn in_folder(folder: &str, stored: &[u8]) -> ObjectFacts {
-        ObjectFacts::of_readable(folder, stored, &ReadableValue::of(stored))
+        let value = ReadableValue::of(stored);
+        let mut facts = ObjectFacts::of_readable(folder, stored, &value);
+        if let Some(object) = value.object()
+            && !has_status(folder)
+        {
+            let data = [object.get("data"), object.get("binaryData")];
+            facts.data_hash = Some(BuildHasherDefault::<DefaultHasher>::new().hash_one(data));
+        }
+        facts
     }
 
+    /// Like `in_folder`, but without the hash that `is_displaced_by` needs.
     pub(crate) fn of_readable(folder: &str, stored: &[u8], value: &ReadableValue) -> ObjectFacts {
         let Some(object) = value.object() else {
             let is_unknown = !folder.is_empty() && !matches!(value, ReadableValue::Json(..));
             return ObjectFacts { is_opaque: is_unknown || has_kubernetes_magic(stored), ..ObjectFacts::default() };
         };
-        let mut conditions = object.pointer("/status/conditions").and_then(Value::as_array).into_iter().flatten();
+        let mut conditions = value_at(object, "/status/conditions").and_then(Value::as_array).into_iter().flatten();
         let is_finished = conditions
             .any(|one| ["Complete", "Failed"].contains(&text(one, "/type")) && text(one, "/status") == "True");
         let mut managers: Vec<&str> = items(object, MANAGERS).iter().map(|entry| text(entry, "/manager")).collect();
         managers.retain(|manager| *manager != UNDO_MANAGER);
         let owner_entries = items(object, MANAGERS)
             .iter()
-            .filter(|entry| entry.pointer("/fieldsV1/f:metadata/f:ownerReferences").is_some());
+            .filter(|entry| value_at(entry, "/fieldsV1/f:metadata/f:ownerReferences").is_some());
         let owner_managers: Vec<&str> = owner_entries.map(|entry| text(entry, "/manager")).collect();
 
         ObjectFacts {
@@ -156,12 +166,12 @@ impl ObjectFacts {
                 "Pod" => ["Succeeded", "Failed"].contains(&text(object, "/status/phase")),
                 _ => false,
             },
-            has_work_left: !is_finished && object.pointer("/spec/suspend") != Some(&Value::Bool(true)),
+            has_work_left: !is_finished && value_at(object, "/spec/suspend") != Some(&Value::Bool(true)),
             is_object: true,
             is_opaque: false,
             is_terminating: !text(object, "/metadata/deletionTimestamp").is_empty(),
-            has_finalizers: object.pointer("/metadata/finalizers/0").is_some(),
-            generation: object.pointer("/metadata/generation").and_then(Value::as_i64).unwrap_or(0),
+            has_finalizers: value_at(object, "/metadata/finalizers/0").is_some(),
+            generation: value_at(object, "/metadata/generation").and_then(Value::as_i64).unwrap_or(0),
             uid: text(object, "/metadata/uid").to_owned(),
             owners: items(object, "/metadata/ownerReferences").iter().map(OwnerLink::of).collect(),
             volume: match text(object, "/kind") {
@@ -169,10 +179,9 @@ impl ObjectFacts {
                 "PersistentVolumeClaim" => Some(text(object, "/spec/volumeName").to_owned()),
                 _ => None,
             },
-            claim_uid: text(object, "/spec/claimRef/uid").to_owned(),
-            data_hash: (!has_status(folder)).then(|| {
-                BuildHasherDefault::<DefaultHasher>::new().hash_one([object.get("data"), object.get("binaryData")])
-            }),
+            claim_uid: text(object, "/spec/claimRef/uid").into(),
+            data_hash: None,
+            is_secret: text(object, "/kind") == "Secret",
             is_account_token: text(object, "/type") == "kubernetes.io/service-account-token",
         }
     }

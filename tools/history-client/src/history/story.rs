@@ -1,9 +1,12 @@
 //! Describes a change: what happened to the key, by which tool, and to which fields.
 
+use std::borrow::Cow;
+
 use base64::prelude::{BASE64_STANDARD, Engine};
 use objects::internal::exact_tree;
-use objects::{FieldChange, ReadableValue, ValueChanges, escaped_line};
-use serde_json::{Value, json};
+use objects::{FieldChange, ReadableValue, ValueChanges, escaped_json_line, escaped_line};
+use serde::Serialize;
+use serde_json::Value;
 
 use super::bookkeeping::{self, UNDO_MANAGER, undo_time};
 use crate::{pb, when};
@@ -48,7 +51,32 @@ pub struct ChangeStory {
     /// `created`, `changed` or `deleted`.
     pub verb: &'static str,
     pub changes: ValueChanges,
+    /// The values before and after the change.
+    pub old: Option<ReadableValue>,
     pub value: Option<ReadableValue>,
+}
+
+/// A line of `-o json`. The members are in alphabetical order, as in the values.
+#[derive(Serialize)]
+struct StoryJson<'a> {
+    action: &'a str,
+    by: &'a [String],
+    changes: Vec<FieldJson<'a>>,
+    generation: Option<i64>,
+    key: String,
+    key_base64: String,
+    redacted: bool,
+    resource_version: Option<String>,
+    revision: Option<i64>,
+    time: Option<String>,
+    value: Option<Cow<'a, Value>>,
+}
+
+#[derive(Serialize)]
+struct FieldJson<'a> {
+    new: &'a Option<Value>,
+    old: &'a Option<Value>,
+    path: &'a str,
 }
 
 impl ChangeStory {
@@ -72,7 +100,7 @@ impl ChangeStory {
         if undone.is_some() && undone != old.as_ref().and_then(undo_time) {
             changes.authors = vec![UNDO_MANAGER.to_owned()];
         }
-        ChangeStory { change, verb, changes, value }
+        ChangeStory { change, verb, changes, old, value }
     }
 
     pub fn revision(&self) -> i64 {
@@ -91,12 +119,11 @@ impl ChangeStory {
             return before.value != after.value;
         }
 
-        let Some(new) = &self.value else { return false };
-        if self.changes.fields.iter().any(bookkeeping::is_taint) {
-            let old = ReadableValue::of(&before.value);
-            if bookkeeping::manual_taints(&old) != bookkeeping::manual_taints(new) {
-                return true;
-            }
+        let (Some(old), Some(new)) = (&self.old, &self.value) else { return false };
+        if self.changes.fields.iter().any(bookkeeping::is_taint)
+            && bookkeeping::manual_taints(old) != bookkeeping::manual_taints(new)
+        {
+            return true;
         }
 
         let is_maintained =
@@ -146,41 +173,40 @@ impl ChangeStory {
         self.metadata().and(self.change.after.as_ref()).map(|version| version.mod_revision.to_string())
     }
 
-    /// The object of `-o json`.
-    pub fn json(&self, shows_secrets: bool) -> Value {
-        let is_redacted = !shows_secrets && self.is_of_secret();
+    /// The escaped line of `-o json`.
+    pub fn json(&self, shows_secrets: bool) -> String {
+        let redacted = !shows_secrets && self.is_of_secret();
         let fields = self.changes.fields.iter().map(|field| {
-            let [old, new] = if is_redacted { [&None, &None] } else { [&field.old, &field.new] };
-            json!({"path": field.path, "old": old, "new": new})
+            let [old, new] = if redacted { [&None, &None] } else { [&field.old, &field.new] };
+            FieldJson { new, old, path: &field.path }
         });
-        let value = if is_redacted { None } else { self.value.as_ref().map(ReadableValue::json) };
         let key = &self.change.key;
         let moment = self.change.moment;
-        json!({
-            "key": str::from_utf8(key).map_or_else(|_| escaped_line(key), str::to_owned),
-            "key_base64": BASE64_STANDARD.encode(key),
-            "revision": moment.map(|moment| moment.revision),
-            "time": moment.and_then(|moment| when::spelt(moment.time_ms, "%FT%T%:z")),
-            "resource_version": self.resource_version(),
-            "generation": self.generation(),
-            "action": self.verb,
-            "by": self.changes.authors,
-            "changes": fields.collect::<Value>(),
-            "value": value,
-            "redacted": is_redacted,
+        escaped_json_line(&StoryJson {
+            action: self.verb,
+            by: &self.changes.authors,
+            changes: fields.collect(),
+            generation: self.generation(),
+            key: str::from_utf8(key).map_or_else(|_| escaped_line(key), str::to_owned),
+            key_base64: BASE64_STANDARD.encode(key),
+            redacted,
+            resource_version: self.resource_version(),
+            revision: moment.map(|moment| moment.revision),
+            time: moment.and_then(|moment| when::spelt(moment.time_ms, "%FT%T%:z")),
+            value: if redacted { None } else { self.value.as_ref().map(ReadableValue::tree) },
         })
     }
 
     /// True if either side of the change is a Secret.
     pub fn is_of_secret(&self) -> bool {
-        let old = || self.change.before.as_ref().map(|kv| ReadableValue::of(&kv.value));
-        is_secret(&self.change.key, self.value.as_ref()) || is_secret(&self.change.key, old().as_ref())
+        is_secret(&self.change.key, self.value.as_ref()) || is_secret(&self.change.key, self.old.as_ref())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use rpc_wire::pb::mvccpb::KeyValue;
+    use serde_json::json;
 
     use super::*;
 
@@ -193,7 +219,9 @@ mod tests {
             ("text", json!([null, null])),
         ] {
             let after = Some(KeyValue { value: value.into(), mod_revision: 87, ..KeyValue::default() });
-            let printed = ChangeStory::new(pb::Change { after, ..pb::Change::default() }).json(false);
+            let line = ChangeStory::new(pb::Change { after, ..pb::Change::default() }).json(false);
+            let printed: Value = serde_json::from_str(&line).expect("a line is JSON");
+            assert_eq!(printed.to_string(), line, "the members are sorted");
             assert_eq!(json!([printed.get("resource_version"), printed.get("generation")]), expected, "{value}");
         }
     }

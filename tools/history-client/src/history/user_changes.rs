@@ -30,7 +30,8 @@ impl ChangeStory {
         let pb::Change { key, before, after, before_is_corrupt, after_is_corrupt, .. } = &self.change;
         let registry = selection.registry_of(key);
         let folder = registry.folder(key);
-        let [old, new] = [before, after].map(|side| side.as_ref().map(|kv| ObjectFacts::in_folder(folder, &kv.value)));
+        let [old, new] = [(before, &self.old), (after, &self.value)]
+            .map(|(stored, value)| Some(ObjectFacts::of_readable(folder, &stored.as_ref()?.value, value.as_ref()?)));
         if old.as_ref().is_some_and(|old| old.is_terminating) {
             return false;
         }

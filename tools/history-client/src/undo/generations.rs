@@ -55,14 +55,19 @@ async fn highest_since(
     Ok(highest)
 }
 
+/// True if `revived` edits the value, which may fail.
+pub(super) fn needs_edit(action: &KeyAction) -> bool {
+    action.revives.is_some() && (action.highest_generation > action.facts.generation || action.facts.is_terminating)
+}
+
 /// An object that returns loses the marks of its deletion, and its generation goes above every later one.
 pub(super) fn revived(registry: &KubeRegistry, action: &KeyAction, value: Bytes) -> Result<Bytes, ClientError> {
-    let highest = action.highest_generation;
-    let generation = (highest > action.facts.generation).then_some(highest.saturating_add(1));
-    if action.revives.is_none() || (generation.is_none() && !action.facts.is_terminating) {
+    if !needs_edit(action) {
         return Ok(value);
     }
 
+    let highest = action.highest_generation;
+    let generation = (highest > action.facts.generation).then_some(highest.saturating_add(1));
     let value = edited(&value, ObjectEdit { generation, living: None })
         .ok_or_else(|| format!("{} cannot be edited", escaped_line(&action.key)))?;
     // No earlier version is kept, and an apiserver admits no object to a namespace in the phase Terminating.

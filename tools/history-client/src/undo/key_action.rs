@@ -56,6 +56,7 @@ pub struct KeyAction {
     /// Of the written value, and of the replaced one.
     pub(super) planned: Option<Box<ValueFacts>>,
     pub(super) present: Option<Box<ValueFacts>>,
+    /// Of the old value. Its uid may be empty, which saves memory: the rules read `uid`.
     pub(super) facts: ObjectFacts,
     /// The revision at which the key had the value.
     pub(super) as_of: i64,
@@ -77,12 +78,15 @@ pub struct KeyAction {
     pub(super) guard: i64,
     /// The action replaces a terminating object, or an opaque one.
     pub(super) stops_deletion: bool,
+    pub(super) replaces_secret: bool,
+    /// The generation of the living object, if the value is an update of that object.
+    pub(super) updated_generation: Option<i64>,
     /// The `create_revision` of the deleted or terminating key that the action brings back.
     pub(super) revives: Option<i64>,
     /// The action brings a RoleBinding or a ClusterRoleBinding back.
     pub(super) returns_binding: bool,
     /// For a deletion: the revisions whose undo gives the key its earlier life instead.
-    pub(super) with_earlier_life: Option<RevisionSet>,
+    pub(super) with_earlier_life: Option<Box<RevisionSet>>,
     /// The uid that the object has after the action.
     pub(super) uid: String,
     pub(super) stage: UndoStage,

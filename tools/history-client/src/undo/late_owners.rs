@@ -55,7 +55,7 @@ pub(super) async fn mark(client: &ApiClient, scope: &UndoScope, actions: &mut [K
             continue;
         }
 
-        values::load(client, scope, vec![&mut *action]).await?;
+        values::load(client, scope, vec![&mut *action], values::ValueUse::Write).await?;
         let is_of_new_type = selection.containers_of(&action.key).iter().any(|key| definitions.contains(key));
         let delay = if is_of_new_type { NEW_TYPE_DELAY } else { DELAY };
         let ownerless = action.value().and_then(|value| without_owners(value));

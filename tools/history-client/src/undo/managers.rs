@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use objects::ReadableValue;
 use objects::internal::{encoded_like, exact_tree, with_managers_of};
+use objects::{ReadableValue, value_at};
 use serde_json::{Value, json};
 
 use super::merge::Sides;
@@ -68,7 +68,7 @@ pub(super) fn signed(value: Bytes, replaced: Option<&Bytes>) -> Bytes {
 
 fn with_entry(value: &[u8], replaced: &ReadableValue) -> Option<Vec<u8>> {
     let object = exact_tree(value)?;
-    object.pointer(MANAGERS).or_else(|| replaced.object()?.pointer(MANAGERS))?;
+    value_at(&object, MANAGERS).or_else(|| value_at(replaced.object()?, MANAGERS))?;
 
     let earliest = undo_time(replaced).map_or(0, |time| time.as_second() + 1);
     let time = Timestamp::from_second(Timestamp::now().as_second().max(earliest)).ok()?;

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use objects::{FieldChange, ReadableValue, escaped_line};
+use objects::{FieldChange, escaped_line};
 use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES};
 
 use super::findings::{self, KeyFinding};
@@ -12,7 +12,7 @@ use super::left_out::LeftOutReason;
 use super::preview::legible;
 use super::scope::{UndoKind, UndoScope};
 use super::surroundings::Surroundings;
-use super::values::{ActionValues, ValueFacts};
+use super::values::{ActionValues, ValueFacts, ValueUse};
 use super::verdict::{KeyVerdict, VersionPair, changed_fields};
 use super::writing::HEAD_START;
 use super::{claims, deletion_start, dependents, families, gaps, generations, late_owners, reversal};
@@ -21,6 +21,10 @@ use crate::history::bookkeeping::is_bookkeeping;
 use crate::history::facts::{ActionKind, MADE_AT_ONCE, ObjectFacts};
 use crate::history::helm_records::release_of;
 use crate::{ApiClient, ClientError, Dependents, is_secret, pb};
+
+/// A plan with so many actions reserves the capacity for so many more.
+const LARGE_PLAN_ACTIONS: usize = 1 << 13;
+const RESERVED_ACTIONS: usize = 1 << 20;
 
 impl UndoStage {
     fn of(registry: &KubeRegistry, key: &[u8], facts: &ObjectFacts, deletes: bool) -> UndoStage {
@@ -86,7 +90,7 @@ impl UndoPlan {
     async fn prepare_writes(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), ClientError> {
         families::sort(&scope.selection.registry, &mut self.actions);
         for action in self.actions.iter_mut().filter(|action| action.values.is_some()) {
-            action.finish_value(&scope.selection.registry)?;
+            action.finish_value(&scope.selection.registry, ValueUse::Write)?;
         }
         late_owners::mark(client, scope, &mut self.actions).await
     }
@@ -214,7 +218,9 @@ impl UndoPlan {
             UndoKind::Changes => (before_change, None),
             UndoKind::Deletions => (before_change, moment),
         };
-        let VersionPair { old, new, kind, .. } = pair;
+        let updated_generation = pair.updated_generation();
+        let VersionPair { mut old, new, kind, .. } = pair;
+        let old_uid = std::mem::take(&mut old.uid);
         let folder = scope.selection.registry.folder(&key);
         let replaced = after.as_ref().map(|kv| &kv.value);
         let value_bytes = value.iter().chain(replaced).map(Bytes::len).sum();
@@ -228,7 +234,9 @@ impl UndoPlan {
             stage: UndoStage::of(&scope.selection.registry, &key, &old, value.is_none()),
             returns_binding: kind == ActionKind::Revive && ["rolebindings", "clusterrolebindings"].contains(&folder),
             stops_deletion: new.is_terminating || new.is_opaque,
-            uid: if kind == ActionKind::Revert { new.uid } else { old.uid.clone() },
+            replaces_secret: new.is_secret,
+            updated_generation,
+            uid: if kind == ActionKind::Revert { new.uid } else { old_uid },
             revives: if kind == ActionKind::Revive { before.as_ref().map(|kv| kv.create_revision) } else { None },
             reverses,
             as_of,
@@ -246,6 +254,11 @@ impl UndoPlan {
             guard: after.as_ref().map_or(0, |kv| kv.mod_revision),
             ..KeyAction::default()
         };
+        // A list that doubles is in memory twice while it moves, but unused capacity takes only addresses. If the system
+        // refuses those, the list goes on doubling.
+        if self.actions.len() == LARGE_PLAN_ACTIONS {
+            drop(self.actions.try_reserve(RESERVED_ACTIONS));
+        }
         self.actions.push(action);
     }
 }
@@ -258,6 +271,10 @@ fn often_has_dependents(folder: &str) -> bool {
 impl KeyAction {
     /// The changes to a living key. A plan does not keep them: they can be far larger than the values.
     pub fn fields(&self) -> Vec<FieldChange> {
+        if self.values.is_none() && !self.shows_values() {
+            return Vec::new();
+        }
+
         let values = self.replaced().zip(self.value());
         let changed = values.and_then(|(now, written)| changed_fields(&legible(now), &legible(written), &self.facts));
         let mut fields = changed.unwrap_or_default();
@@ -270,10 +287,7 @@ impl KeyAction {
 
     /// True if the fields are those of a Secret.
     pub fn is_secret(&self) -> bool {
-        [self.value(), self.replaced()]
-            .into_iter()
-            .flatten()
-            .any(|value| is_secret(&self.key, Some(&ReadableValue::of(value))))
+        self.facts.is_secret || self.replaces_secret || is_secret(&self.key, None)
     }
 
     /// The action's line in a plan.

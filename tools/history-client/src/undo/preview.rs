@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use objects::{ReadableValue, escaped_line, escaped_text, has_kubernetes_magic};
 
+use super::generations;
 use super::key_action::{KeyAction, UndoPlan};
+use super::values::ValueUse;
 use crate::history::facts::{items, text};
 use crate::{ApiClient, ClientError};
 
@@ -40,14 +42,14 @@ impl UndoPlan {
         counts
     }
 
-    /// Visits each action of a plan that is not written yet, the risky ones first.
+    /// Visits each action of a plan that is not written yet, the risky ones first, for its line and its fields.
     pub async fn each_step<E: From<ClientError>>(
         &self,
         client: &ApiClient,
         mut visit: impl FnMut(&KeyAction) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.each_action(client, KeyAction::is_risky, &mut visit).await?;
-        self.each_action(client, |action| !action.is_risky(), visit).await
+        self.each_chosen(client, KeyAction::is_risky, ValueUse::Preview, &mut visit).await?;
+        self.each_chosen(client, |action| !action.is_risky(), ValueUse::Preview, visit).await
     }
 }
 
@@ -60,6 +62,11 @@ impl KeyAction {
     /// True for an overwrite, a deletion, and an RBAC binding that returns. No view of a plan may cut these off.
     pub fn is_risky(&self) -> bool {
         self.overwrites() || self.returns_binding
+    }
+
+    /// True if its step needs the values. An edit that fails must do so before anything is written.
+    pub(super) fn shows_values(&self) -> bool {
+        (self.guard != 0 && !self.deletes()) || self.returns_binding || generations::needs_edit(self)
     }
 
     /// The end of the line of a binding that returns, as in ` (grants ClusterRole view to User ann)`.

@@ -131,7 +131,7 @@ impl ObjectUsers {
         }
         plan.leave_out(|action| {
             let workload = reasons.get(&action.key)?.clone();
-            Some(LeftOutReason::InUse(workload, action.with_earlier_life.clone()))
+            Some(LeftOutReason::InUse(workload, action.with_earlier_life.as_deref().cloned()))
         });
     }
 }

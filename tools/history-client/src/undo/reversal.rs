@@ -61,7 +61,7 @@ impl ChosenChanges {
     }
 
     pub fn add(&mut self, key: &[u8], revision: i64) {
-        let revisions = Arc::make_mut(&mut self.0).entry(detached(key)).or_default();
+        let revisions = Arc::make_mut(&mut self.0).entry(detached(key)).or_insert_with(|| Vec::with_capacity(1));
         if let Err(place) = revisions.binary_search(&revision) {
             revisions.insert(place, revision);
         }
@@ -171,7 +171,7 @@ pub(super) async fn find_earlier_lives(
             let mut both = ChosenChanges::default();
             let chosen = scope.changes.0.get(&action.key).into_iter().flatten();
             chosen.chain([&deleted.revision]).for_each(|revision| both.add(&action.key, *revision));
-            action.with_earlier_life = both.revisions_of(&action.key);
+            action.with_earlier_life = both.revisions_of(&action.key).map(Box::new);
         }
     }
     Ok(())

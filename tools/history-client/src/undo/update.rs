@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use objects::internal::{encoded_like, exact_tree};
+use objects::{ObjectEdit, edited, value_at};
 use serde_json::Value;
 
 use super::validation::{self, ApiRefusal};
@@ -19,6 +20,12 @@ pub(super) struct ObjectUpdate {
 }
 
 impl ObjectUpdate {
+    /// The update of a living object with this generation to an old version. `None` if their types or encodings differ.
+    pub(super) fn back_to(old: &[u8], living: &[u8], generation: i64) -> Option<ObjectUpdate> {
+        let generation = (generation > 0).then_some(generation.saturating_add(1));
+        Some(ObjectUpdate::of(living, edited(old, ObjectEdit { generation, living: Some(living) })?))
+    }
+
     /// A value that does not fit a tree stays as it is.
     pub(super) fn of(living: &[u8], value: Vec<u8>) -> ObjectUpdate {
         let Some((old, mut new)) = exact_tree(living).zip(exact_tree(&value)) else {
@@ -29,13 +36,13 @@ impl ObjectUpdate {
         drop_node_ports(&mut new);
         keep_cluster_ips(&old, &mut new);
 
-        let differs = |path: &str| old.pointer(path) != new.pointer(path);
+        let differs = |path: &str| value_at(&old, path) != value_at(&new, path);
         let has_new_template = differs("/spec/template");
         let has_new_generation = !content(&old).eq(content(&new))
             || (text(&old, "/kind") == "Deployment" && differs("/metadata/annotations"));
 
         let mut counters = Vec::<(&str, Value)>::new();
-        if let Some(number) = old.pointer(GENERATION).and_then(Value::as_i64) {
+        if let Some(number) = value_at(&old, GENERATION).and_then(Value::as_i64) {
             counters.push((GENERATION, number.saturating_add(has_new_generation.into()).into()));
         }
         if let Ok(number) = text(&old, TEMPLATE_GENERATION).parse::<i64>() {

@@ -12,7 +12,7 @@ use super::addresses::{UniqueAddress, addresses_in};
 use super::findings::KeyFinding;
 use super::key_action::{KeyAction, UndoPlan};
 use super::references::named_by;
-use super::verdict::{KeyVerdict, VersionPair};
+use super::update::ObjectUpdate;
 use super::{generations, managers, reversal};
 use crate::client::{READS_AT_ONCE, detached};
 use crate::history::helm_records::is_unfinished;
@@ -29,6 +29,14 @@ pub(super) struct ActionValues {
     /// `None` deletes the key.
     pub(super) value: Option<Bytes>,
     pub(super) replaced: Option<Bytes>,
+}
+
+/// What values are read for.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum ValueUse {
+    /// Only the steps that show a value get it, and without the undo's entry among its managers.
+    Preview,
+    Write,
 }
 
 /// What the rules need of one value.
@@ -76,12 +84,12 @@ impl KeyAction {
     }
 
     /// Makes the edits that follow all decisions. It must run once for each reading of the values.
-    pub(super) fn finish_value(&mut self, registry: &KubeRegistry) -> Result<(), ClientError> {
+    pub(super) fn finish_value(&mut self, registry: &KubeRegistry, purpose: ValueUse) -> Result<(), ClientError> {
         if self.facts.is_object
             && let Some(value) = self.value()
         {
             let value = generations::revived(registry, self, value.clone())?;
-            self.set_value(managers::signed(value, self.replaced()));
+            self.set_value(if purpose == ValueUse::Write { managers::signed(value, self.replaced()) } else { value });
         }
         Ok(())
     }
@@ -100,18 +108,28 @@ impl UndoPlan {
         &self,
         client: &ApiClient,
         actions: &[&KeyAction],
+        purpose: ValueUse,
     ) -> Result<Vec<KeyAction>, ClientError> {
         let mut copies = Vec::from_iter(actions.iter().copied().cloned());
         let scope = self.scope.as_ref().expect("a complete plan has its scope");
-        load(client, scope, copies.iter_mut().collect()).await?;
+        load(client, scope, copies.iter_mut().collect(), purpose).await?;
         Ok(copies)
     }
 
-    /// Visits the chosen actions in order, each with its values.
+    /// Visits the actions in order, each with its values.
     pub async fn each_action<E: From<ClientError>>(
         &self,
         client: &ApiClient,
+        visit: impl FnMut(&KeyAction) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.each_chosen(client, |_| true, ValueUse::Write, visit).await
+    }
+
+    pub(super) async fn each_chosen<E: From<ClientError>>(
+        &self,
+        client: &ApiClient,
         is_chosen: fn(&KeyAction) -> bool,
+        purpose: ValueUse,
         mut visit: impl FnMut(&KeyAction) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut window = Vec::new();
@@ -122,12 +140,12 @@ impl UndoPlan {
                 bytes += OVERHEAD_BYTES + action.value_bytes;
             }
             if bytes > WINDOW_BYTES_MAX {
-                self.loaded(client, &window).await?.iter().try_for_each(&mut visit)?;
+                self.loaded(client, &window, purpose).await?.iter().try_for_each(&mut visit)?;
                 window.clear();
                 bytes = 0;
             }
         }
-        self.loaded(client, &window).await?.iter().try_for_each(visit)
+        self.loaded(client, &window, purpose).await?.iter().try_for_each(visit)
     }
 }
 
@@ -136,8 +154,9 @@ pub(super) async fn load(
     client: &ApiClient,
     scope: &UndoScope,
     mut actions: Vec<&mut KeyAction>,
+    purpose: ValueUse,
 ) -> Result<(), ClientError> {
-    actions.retain(|action| action.values.is_none());
+    actions.retain(|action| action.values.is_none() && (purpose == ValueUse::Write || action.shows_values()));
     let registry = &scope.selection.registry;
     // One range finds the keys of a run.
     let is_same_run = |one: &&mut KeyAction, next: &&mut KeyAction| {
@@ -151,7 +170,7 @@ pub(super) async fn load(
         let loads: Vec<_> = some.iter_mut().map(|run| load_run(client, scope, run)).collect();
         try_join_all(loads).await?;
     }
-    Ok(())
+    actions.into_iter().try_for_each(|action| action.finish_value(registry, purpose))
 }
 
 /// True if the value may be a merge, which no revision has.
@@ -168,7 +187,7 @@ async fn load_run(client: &ApiClient, scope: &UndoScope, run: &mut [&mut KeyActi
             KeyFinding::Change(change) => *change,
             KeyFinding::LeftOut(..) | KeyFinding::Lost(..) => pb::Change::default(),
         };
-        return run.first_mut().expect("it has a first action").take_versions(scope, change);
+        return run.first_mut().expect("it has a first action").take_versions(change);
     }
 
     let wanted = versions_at(client, &keys, first.valid_at).await;
@@ -185,7 +204,7 @@ async fn load_run(client: &ApiClient, scope: &UndoScope, run: &mut [&mut KeyActi
             after = client.get(action.key.clone(), scope.now).await?;
         }
         let key = action.key.clone();
-        action.take_versions(scope, pb::Change { key, before, after, ..Default::default() })?;
+        action.take_versions(pb::Change { key, before, after, ..Default::default() })?;
     }
     Ok(())
 }
@@ -210,16 +229,14 @@ async fn versions_at(client: &ApiClient, keys: &[Bytes], revision: i64) -> Vec<O
 
 impl KeyAction {
     /// `change` has the wanted version and the living one, as for the verdict.
-    fn take_versions(&mut self, scope: &UndoScope, change: pb::Change) -> Result<(), ClientError> {
-        let value = match &change.before {
+    fn take_versions(&mut self, change: pb::Change) -> Result<(), ClientError> {
+        let value = match (&change.before, self.updated_generation) {
             _ if self.deletes() => None,
-            Some(_) if self.replaces_object() && self.revives.is_none() => {
-                match VersionPair::of(scope, &change).verdict() {
-                    KeyVerdict::Write(value) => value,
-                    _ => None,
-                }
+            (Some(old), Some(generation)) => {
+                let update = |living: &KeyValue| ObjectUpdate::back_to(&old.value, &living.value, generation);
+                change.after.as_ref().and_then(update).map(|update| update.value)
             }
-            wanted => wanted.as_ref().map(|kv| detached(&kv.value)),
+            (wanted, _) => wanted.as_ref().map(|kv| detached(&kv.value)),
         };
         let living_revision = change.after.as_ref().map_or(0, |kv| kv.mod_revision);
         if value.is_none() != self.deletes() || living_revision != self.guard {
@@ -227,6 +244,6 @@ impl KeyAction {
         }
 
         self.values = Some(Box::new(ActionValues { value, replaced: change.after.map(|kv| detached(&kv.value)) }));
-        self.finish_value(&scope.selection.registry)
+        Ok(())
     }
 }

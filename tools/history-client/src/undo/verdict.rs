@@ -1,7 +1,7 @@
 //! Decides from two versions of one key, the wanted and the living one, what an undo does about that key.
 
 use bytes::Bytes;
-use objects::{FieldChange, ObjectEdit, edited};
+use objects::FieldChange;
 use rpc_state::registry::NAMESPACES;
 use rpc_wire::pb::mvccpb::KeyValue;
 
@@ -50,6 +50,11 @@ impl<'a> VersionPair<'a> {
     /// The reason to leave the key to Kubernetes, unless the user has chosen it.
     pub(super) fn objection(&self) -> Option<LeftOutReason> {
         self.old.why_left_out(self.folder, self.kind).or_else(|| self.new.why_left_out(self.folder, self.kind))
+    }
+
+    /// The generation of the living object, if a write is an update of that object to the old one.
+    pub(super) fn updated_generation(&self) -> Option<i64> {
+        (self.kind == ActionKind::Revert && self.old.is_object && self.new.is_object).then_some(self.new.generation)
     }
 
     pub(super) fn verdict(&self) -> KeyVerdict {
@@ -109,13 +114,9 @@ impl<'a> VersionPair<'a> {
         if self.new.is_terminating {
             return Err(LeftOutReason::NameTaken);
         }
-        if !self.old.is_object || !self.new.is_object {
-            return Ok(KeyVerdict::Write(Some(old.value.clone())));
-        }
+        let Some(generation) = self.updated_generation() else { return Ok(KeyVerdict::Write(Some(old.value.clone()))) };
 
-        let generation = (self.new.generation > 0).then_some(self.new.generation.saturating_add(1));
-        let value = edited(&old.value, ObjectEdit { generation, living: Some(&living.value) });
-        let update = ObjectUpdate::of(&living.value, value.ok_or(LeftOutReason::OtherVersion)?);
+        let update = ObjectUpdate::back_to(&old.value, &living.value, generation).ok_or(LeftOutReason::OtherVersion)?;
         match (changed_fields(&living.value, &update.value, &self.old), update.refusal) {
             (None, _) => Ok(KeyVerdict::Same),
             (Some(fields), _) if !force && fields.iter().all(is_bookkeeping) => Ok(KeyVerdict::SameInSubstance),

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::key_action::KeyAction;
 use super::own_revisions;
+use super::values::ValueUse;
 use crate::client::READS_AT_ONCE;
 use crate::history::bookkeeping::{
     MANAGERS, REPLICAS, has_autoscaler, is_aggregated, is_bookkeeping, is_manual, is_taint, manual_taints,
@@ -191,7 +192,9 @@ impl<'a> UndoCheck<'a> {
             let changed = objects.iter_mut().zip(revisions).filter(|(object, revision)| object.seen != *revision);
             for some in Vec::from_iter(changed).chunks_mut(READS_AT_ONCE) {
                 let actions = Vec::from_iter(some.iter().map(|(object, _)| object.action));
-                for ((object, _), action) in some.iter_mut().zip(self.plan.loaded(client, &actions).await?) {
+                for ((object, _), action) in
+                    some.iter_mut().zip(self.plan.loaded(client, &actions, ValueUse::Write).await?)
+                {
                     let living = client.get(action.key.clone(), 0).await?;
                     object.seen = living.as_ref().map_or(0, |living| living.mod_revision);
                     object.relapse = relapse(&action, registry.folder(&action.key), living.as_ref());

@@ -9,6 +9,7 @@ use rpc_wire::status;
 
 use super::families::FamilyRank;
 use super::key_action::{KeyAction, UndoPlan, UndoStage};
+use super::values::ValueUse;
 use crate::{ApiClient, ClientError};
 
 /// The limits of one transaction, unless the server has lower ones. A larger value has a transaction of its own.
@@ -58,7 +59,7 @@ impl UndoPlan {
 
             let end = pauses.iter().copied().find(|at| *at > self.written).unwrap_or(self.actions.len());
             let actions = first_txn(self.actions.get(self.written..end).unwrap_or_default(), keys_max);
-            let actions = self.loaded(client, &Vec::from_iter(actions)).await?;
+            let actions = self.loaded(client, &Vec::from_iter(actions), ValueUse::Write).await?;
             self.check_addresses_again(client, &actions).await?;
             let mut txn = etcd::TxnRequest::default();
             let count = actions.len();

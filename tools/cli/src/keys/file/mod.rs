@@ -21,7 +21,7 @@ use std::fmt;
 use std::io::{self, BufReader, Read};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use objects::escaped_json_text;
+use objects::escaped_json_line;
 use rpc_wire::pb::mvccpb::KeyValue;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
@@ -45,15 +45,21 @@ pub(super) fn line(stored: &KeyValue) -> String {
 
 fn member(name: &str, bytes: &[u8]) -> String {
     match str::from_utf8(bytes) {
-        Ok(text) if !text.contains(|letter: char| letter.is_control() && !"\t\r\n".contains(letter)) => {
-            text_member(name, text)
-        }
+        Ok(text) if !has_control(text) => text_member(name, text),
         _ => text_member(&format!("{name}_base64"), &BASE64_STANDARD.encode(bytes)),
     }
 }
 
+/// True for a control character other than a tab or the end of a line.
+fn has_control(text: &str) -> bool {
+    // A fold over bytes becomes vector instructions.
+    let is_control = |byte: u8| byte.is_ascii_control() & (byte != b'\t') & (byte != b'\r') & (byte != b'\n');
+    text.bytes().fold(false, |any, byte| any | is_control(byte))
+        || (!text.is_ascii() && text.contains(|letter: char| !letter.is_ascii() && letter.is_control()))
+}
+
 fn text_member(name: &str, text: &str) -> String {
-    format!("\"{name}\": {}", escaped_json_text(&serde_json::Value::from(text).to_string()))
+    format!("\"{name}\": {}", escaped_json_line(&text))
 }
 
 /// What a file says beside its keys and values.
