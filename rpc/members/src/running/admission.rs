@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use axum::body::Body;
 use cluster::guards::health::Stall;
 use futures_util::future::BoxFuture;
-use http::{HeaderMap, Request};
+use http::{Extensions, HeaderMap, Request};
 use rpc_net::edge::Admission;
 use rpc_state::state::ServerState;
 use rpc_wire::status;
@@ -77,6 +77,12 @@ impl MemberAdmission {
     /// True if the client would rather try another member than wait for an election.
     pub fn needs_leader(headers: &HeaderMap) -> bool {
         headers.get("hasleader").is_some_and(|value| value == "true")
+    }
+
+    /// True if the admission of this call has already waited for all acknowledged writes. A barrier would only ask the
+    /// quorum a second time.
+    pub fn has_caught_up(extensions: &Extensions) -> bool {
+        extensions.get::<CatchUpFailure>().is_some_and(|failure| failure.0.get().is_none())
     }
 
     /// A member whose volume is full may still defragment.

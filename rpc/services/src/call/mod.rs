@@ -41,6 +41,7 @@ use std::time::Instant;
 
 use prost::Message;
 use rpc_auth::caller;
+use rpc_members::MemberAdmission;
 use rpc_net::audit::{AuditRecorder, CallFacts};
 use rpc_state::metrics::Timed;
 use rpc_wire::convert::Envelope;
@@ -120,13 +121,14 @@ impl Context {
 
         let caller = caller(&request);
         let notes = AuditRecorder::of(&request);
+        let has_caught_up = MemberAdmission::has_caught_up(request.extensions());
         let (request, duties) = R::convert(request, &self.config)?;
         notes.add(|facts| R::audit(&request, facts));
 
         if let Some(bytes) = duties.request_bytes {
             Envelope::check(bytes, self.config.max_request_bytes).map_err(|error| status::of(&error))?;
         }
-        if duties.needs_barrier {
+        if duties.needs_barrier && !has_caught_up {
             self.barrier().await?;
         }
 
