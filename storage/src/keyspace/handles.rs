@@ -6,7 +6,7 @@ use crate::keyspace::Keyspace;
 
 /// The calls with which a server answers its clients: reads within a budget, writes for a user, leases and watches.
 #[derive(Clone, Copy, Debug)]
-pub struct ServerHandle<'a>(pub(super) &'a Keyspace);
+pub struct ServerHandle<'a>(pub(crate) &'a Keyspace);
 
 /// The calls with which a member of a cluster compares and copies its state.
 #[derive(Clone, Copy, Debug)]

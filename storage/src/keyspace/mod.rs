@@ -130,7 +130,7 @@ impl Keyspace {
 
     /// Runs a read. Errors: `Stopped` if the keyspace is closed. A read that fails because the keyspace was closed
     /// during it also reports `Stopped`, instead of its own error.
-    fn while_open<T>(&self, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+    pub(crate) fn while_open<T>(&self, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
         self.check_open()?;
         read().or_else(|error| self.check_open().and(Err(error)))
     }

@@ -178,14 +178,6 @@ impl ServerHandle<'_> {
     pub fn stored_changes(self, from: Revision, upto: Revision, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
         self.0.while_open(|| self.0.inner.shared.view().sources.changes(from, upto, max_bytes))
     }
-
-    /// The revision pair of the newest stored change of `key` at or below `revision`. That change may be a deletion, or
-    /// compacted. Blocks on the disk. Errors: `Io`, `Corrupt`, `Stopped`.
-    pub fn stored_version(self, key: &[u8], revision: Revision) -> Result<Option<RevisionPair>, Error> {
-        let found =
-            self.0.while_open(|| self.0.inner.shared.view().sources.get(key, RevisionPair::last_of(revision)))?;
-        Ok(found.map(|found| found.revision_pair()))
-    }
 }
 
 /// The cached key counts for the ranges of a read-only transaction; see `mvcc/read/range_count.rs`. Each entry has a

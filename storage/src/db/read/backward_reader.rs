@@ -2,21 +2,18 @@
 
 use std::ops::Bound;
 
-use bytes::BytesMut;
 use redb::ReadableTable;
 
-use super::changes::joined;
+use super::changes::disagree;
 use super::index_extract::{IndexExtract, NextVersion};
 use super::value_chunks::PinnedValue;
 use crate::db::DbReader;
 use crate::db::file::errors::InTable;
-use crate::db::schema::layout;
+use crate::db::schema::layout::{self, ChangeRow, ChangeValue, Indexed, Stored};
 use crate::model::change::Change;
+use crate::model::change_ref::{ChangeRef, PutRef};
 use crate::model::error::Error;
 use crate::model::types::RevisionPair;
-
-/// Changes up to this size share one allocation, in bytes.
-const BUFFER_BYTES: usize = 64 << 10;
 
 /// A reader between two steps.
 #[derive(Debug)]
@@ -48,14 +45,13 @@ impl BackwardReader {
         db: &DbReader,
         max_bytes: usize,
         wanted: impl Fn(ChangeHead<'_>) -> Result<bool, Error>,
-        mut visit: impl FnMut(&Change),
+        mut visit: impl FnMut(ChangeRef<'_>),
     ) -> Result<bool, Error> {
         if self.extract.step(db, self.below)? {
             return Ok(true);
         }
         let mut bytes = 0;
         let mut reader = db.files.reader();
-        let mut buffer = BytesMut::new();
         let end = layout::change_key(self.below);
         let mut rows = db.changes.upper_bound(Bound::Excluded(end.as_slice())).in_table("history")?;
         while let Some(stored) = PinnedValue::previous(&mut rows)? {
@@ -66,17 +62,14 @@ impl BackwardReader {
             }
             let row = stored.row()?;
             let extracted = self.extract.take(at)?;
-            let is_tombstone = row.value == layout::ChangeValue::Tombstone;
+            let is_tombstone = row.value == ChangeValue::Tombstone;
             let mut passed = stored.row_bytes();
             if wanted(ChangeHead { key: row.key, at, is_tombstone, next: extracted.map(|(_, next)| next) })? {
                 let stored = db.fetched(stored, &mut reader)?;
-                buffer.reserve(BUFFER_BYTES);
-                let change = match extracted {
-                    Some((version, _)) => joined(&stored, version, &mut buffer)?,
-                    None => db.indexed(stored.row()?.key, at, |version| joined(&stored, version, &mut buffer))?,
+                passed = match extracted {
+                    Some((version, _)) => lend(&stored, version, &mut visit)?,
+                    None => db.indexed(stored.row()?.key, at, |version| lend(&stored, version, &mut visit))?,
                 };
-                passed = change.weight();
-                visit(&change);
             }
             self.below = at;
             bytes += passed;
@@ -86,4 +79,27 @@ impl BackwardReader {
         }
         Ok(bytes > 0)
     }
+}
+
+/// Joins a fetched version in `changes` with its entry in `index`, and visits the change. Returns its weight.
+fn lend(stored: &PinnedValue<'_>, version: Indexed<'_>, visit: impl FnOnce(ChangeRef<'_>)) -> Result<usize, Error> {
+    let ChangeRow { key, value: in_changes } = stored.row()?;
+    let chunks;
+    let put = match (version, in_changes) {
+        (Indexed::Tombstone, ChangeValue::Tombstone) => None,
+        (Indexed::Put { create, version, lease, value: Stored::Inline(value) }, ChangeValue::InIndex) => {
+            Some(PutRef { create, version, lease, value })
+        }
+        (Indexed::Put { create, version, lease, value: Stored::InChanges(len) }, _)
+            if in_changes.len() == Some(len) =>
+        {
+            chunks = stored.joined_chunks();
+            Some(PutRef { create, version, lease, value: &chunks })
+        }
+        _ => return Err(disagree(stored.at)),
+    };
+
+    let change = ChangeRef { key, at: stored.at, put };
+    visit(change);
+    Ok(change.data_bytes() + Change::OVERHEAD)
 }

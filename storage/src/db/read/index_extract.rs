@@ -176,6 +176,6 @@ fn sorted(records: &[u8]) -> Result<Vec<RecordAt>, Error> {
         rest.varint()?;
         rest.varint().and_then(|len| rest.take(len))?;
     }
-    sorted.sort_unstable();
+    sorted.sort_unstable_by_key(|(within, sub, _)| u64::from(*within) << u32::BITS | u64::from(*sub));
     Ok(sorted)
 }

@@ -1,19 +1,20 @@
-//! The reads for saving a snapshot file: all changes that a compaction leaves, newest first, and their size.
+//! The reads for a snapshot file and for HashKV: all changes that a compaction leaves, newest first, and their size.
 
 use crate::db::{BackwardReader, ChangeHead, NextVersion};
-use crate::model::change::Change;
+use crate::model::change_ref::ChangeRef;
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
 use crate::mvcc::read::Sources;
 
 impl Sources {
-    /// Reads the next `max_bytes` or so of changes, newest first, and visits those that a compaction at `compacted`
-    /// leaves. Returns false if there was no change left to read.
+    /// Reads the next `max_bytes` or so of changes, newest first, and visits those that are `wanted`. Returns false if
+    /// there was no change left to read.
     pub(crate) fn step_back(
         &self,
         reader: &mut BackwardReader,
-        (compacted, max_bytes): (Revision, usize),
-        mut visit: impl FnMut(&Change),
+        max_bytes: usize,
+        wanted: impl Fn(ChangeHead<'_>) -> Result<bool, Error>,
+        mut visit: impl FnMut(ChangeRef<'_>),
     ) -> Result<bool, Error> {
         for memtable in self.memtables() {
             let changes = memtable.changes_below(reader.below, max_bytes);
@@ -22,24 +23,28 @@ impl Sources {
             for change in changes.iter().rev() {
                 let head =
                     ChangeHead { key: &change.key, at: change.at, is_tombstone: change.is_tombstone(), next: None };
-                if self.outlives(head, compacted)? {
-                    visit(change);
+                if wanted(head)? {
+                    visit(ChangeRef::of(change));
                 }
             }
             return Ok(true);
         }
-        reader.step(&self.db, max_bytes, |head| self.outlives(head, compacted), visit)
+        reader.step(&self.db, max_bytes, wanted, visit)
     }
 
     /// True if a change survives a compaction at `compacted`: it is no older than that revision, or it is the put that
     /// a read at that revision sees.
-    fn outlives(&self, change: ChangeHead<'_>, compacted: Revision) -> Result<bool, Error> {
-        let seen = RevisionPair::last_of(compacted);
+    pub(crate) fn outlives(&self, change: ChangeHead<'_>, compacted: Revision) -> Result<bool, Error> {
+        Ok(change.at.main >= compacted || self.db.swept() >= compacted || self.is_seen_at(change, compacted)?)
+    }
+
+    /// True for the put that a read at `revision` sees. The change must not be newer than that revision.
+    pub(crate) fn is_seen_at(&self, change: ChangeHead<'_>, revision: Revision) -> Result<bool, Error> {
+        let seen = RevisionPair::last_of(revision);
         Ok(match change.next {
-            _ if change.at.main >= compacted || self.db.swept() >= compacted => true,
             _ if change.is_tombstone => false,
-            Some(NextVersion::At(next)) => next > compacted,
-            Some(NextVersion::NoneUpTo(reached)) if reached >= compacted => true,
+            Some(NextVersion::At(next)) => next > revision,
+            Some(NextVersion::NoneUpTo(reached)) if reached >= revision => true,
             Some(NextVersion::NoneUpTo(reached)) if reached >= self.db.applied().revision => {
                 self.memtables().all(|memtable| memtable.get(change.key, seen).is_none())
             }

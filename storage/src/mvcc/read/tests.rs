@@ -224,7 +224,12 @@ fn a_walk_backwards_visits_the_changes_that_a_compaction_leaves() {
         let (mut reader, mut visited) = (BackwardReader::new(RevisionPair::MAX), Vec::new());
         while world
             .sources
-            .step_back(&mut reader, (compacted, max_bytes), |change| visited.push(change.clone()))
+            .step_back(
+                &mut reader,
+                max_bytes,
+                |head| world.sources.outlives(head, compacted),
+                |change| visited.push(change.to_change()),
+            )
             .unwrap()
         {
             // The next version of a key may move to the database file after a pass has looked for it.

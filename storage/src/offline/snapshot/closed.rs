@@ -20,8 +20,8 @@ use crate::mvcc::read::Sources;
 use crate::offline::verify::{held_by, look_at_frames, open_read_only};
 use crate::wal::{LocalWal, Wal};
 
-/// The page cache for a closed directory, in bytes.
-const CACHE_BYTES: usize = 32 << 20;
+/// The page cache for a closed directory, in bytes. A snapshot reads in order, which a small cache does faster.
+const CACHE_BYTES: usize = 4 << 20;
 
 /// A locked directory, with its database file and the frames that were applied to it in memory.
 #[derive(Debug)]

@@ -9,6 +9,7 @@ use crate::engine::fingerprints::access_checksum;
 use crate::fs::{FileSystem, HeldLock, OpenMode};
 use crate::model::access::Access;
 use crate::model::change::Change;
+use crate::model::change_ref::ChangeRef;
 use crate::model::error::Error;
 use crate::model::options::{Environment, Options};
 use crate::model::request::AlarmKind;
@@ -149,7 +150,9 @@ impl SnapshotFile {
         self.contents.leases.iter().for_each(|lease| add_numbers([lease.id.0, lease.ttl]));
         let add_change = |change: Change| {
             if change.at.main > info.compacted {
-                digest = digest.chain(&super::etcd::change_bytes(&change));
+                let mut record = Vec::new();
+                super::etcd::push_record(&mut record, ChangeRef::of(&change));
+                digest = digest.chain(&record);
             }
             Ok(())
         };

@@ -7,6 +7,7 @@ mod closed;
 mod contents;
 mod etcd;
 mod file;
+mod hashed;
 mod origin;
 mod save;
 mod stopped_etcd;

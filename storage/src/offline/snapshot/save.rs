@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use super::etcd::{EtcdWriter, SavedState};
 use super::origin::SnapshotOrigin;
 use super::stopped_etcd::EtcdMembers;
-use crate::db::BackwardReader;
+use crate::db::{BackwardReader, ChangeHead};
 use crate::keyspace::Keyspace;
 use crate::model::error::Error;
 use crate::model::types::{MemberId, Revision, RevisionPair};
@@ -185,7 +185,8 @@ impl SnapshotStream {
         let is_empty = &mut self.is_empty;
         let before = self.changes.below;
         // Compacted versions that await the sweep stay out. They may have gaps, and etcd numbers versions by counting.
-        let goes_on = sources.step_back(&mut self.changes, (compacted, self.step_bytes), |change| {
+        let wanted = |change: ChangeHead<'_>| sources.outlives(change, compacted);
+        let goes_on = sources.step_back(&mut self.changes, self.step_bytes, wanted, |change| {
             if std::mem::take(is_empty) && change.at.main < revision {
                 writer.reached(revision);
             }

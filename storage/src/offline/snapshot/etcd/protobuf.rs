@@ -40,6 +40,39 @@ fn push_varint(out: &mut Vec<u8>, mut number: u64) {
     out.push((number & 0x7F) as u8);
 }
 
+/// The contents of a field.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum FieldValue<'a> {
+    Number(i64),
+    Bytes(&'a [u8]),
+}
+
+/// Passes the number and the contents of each field of a message to `take`.
+pub(super) fn each_field<'a>(bytes: &'a [u8], mut take: impl FnMut(u64, FieldValue<'a>)) -> Result<(), String> {
+    let mut rest = Fields::new("a message", bytes);
+    let mut fields = 0;
+    while !rest.is_empty() {
+        if fields == FIELDS_MAX {
+            return Err(format!("a message with more than {FIELDS_MAX} fields"));
+        }
+        fields += 1;
+        read_field(&mut rest, &mut take).map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+fn read_field<'a>(rest: &mut Fields<'a>, take: &mut impl FnMut(u64, FieldValue<'a>)) -> Result<(), Error> {
+    let tag = rest.varint()?;
+    match (tag >> 3, (tag & 7) as u8) {
+        (field @ 1.., NUMBER) => take(field, FieldValue::Number(rest.varint()?.cast_signed())),
+        (field @ 1.., BYTES) => take(field, FieldValue::Bytes(rest.varint().and_then(|len| rest.take(len))?)),
+        (1.., FIXED_64) => _ = rest.u64()?,
+        (1.., FIXED_32) => _ = rest.u32()?,
+        (field, kind) => return Err(Error::corrupt("a message", format!("field {field} of kind {kind}"))),
+    }
+    Ok(())
+}
+
 /// The fields of a message. A missing field is 0 or empty.
 #[derive(Debug, Default)]
 pub(super) struct StoredMessage<'a> {
@@ -50,26 +83,11 @@ pub(super) struct StoredMessage<'a> {
 impl<'a> StoredMessage<'a> {
     pub(super) fn read(bytes: &'a [u8]) -> Result<StoredMessage<'a>, String> {
         let mut message = StoredMessage::default();
-        let mut rest = Fields::new("a message", bytes);
-        while !rest.is_empty() {
-            if message.numbers.len() + message.items.len() == FIELDS_MAX {
-                return Err(format!("a message with more than {FIELDS_MAX} fields"));
-            }
-            message.read_field(&mut rest).map_err(|error| error.to_string())?;
-        }
+        each_field(bytes, |field, value| match value {
+            FieldValue::Number(number) => message.numbers.push((field, number)),
+            FieldValue::Bytes(bytes) => message.items.push((field, bytes)),
+        })?;
         Ok(message)
-    }
-
-    fn read_field(&mut self, rest: &mut Fields<'a>) -> Result<(), Error> {
-        let tag = rest.varint()?;
-        match (tag >> 3, (tag & 7) as u8) {
-            (field @ 1.., NUMBER) => self.numbers.push((field, rest.varint()?.cast_signed())),
-            (field @ 1.., BYTES) => self.items.push((field, rest.varint().and_then(|len| rest.take(len))?)),
-            (1.., FIXED_64) => _ = rest.u64()?,
-            (1.., FIXED_32) => _ = rest.u32()?,
-            (field, kind) => return Err(Error::corrupt("a message", format!("field {field} of kind {kind}"))),
-        }
-        Ok(())
     }
 
     pub(super) fn number(&self, field: u64) -> i64 {

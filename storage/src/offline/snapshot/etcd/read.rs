@@ -89,8 +89,10 @@ impl EtcdFile {
         &self,
         mut take: impl FnMut(Change) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let checksum =
-            self.each_record(|record| if let KeyRecord::Change(change) = record { take(change) } else { Ok(()) })?;
+        let checksum = self.each_record(|record| match record {
+            KeyRecord::Change(change) => take(change.to_change()),
+            KeyRecord::Reached(_) => Ok(()),
+        })?;
         if checksum == self.checksum { Ok(()) } else { Err(wrong("it changed while it was read")) }
     }
 
@@ -206,8 +208,8 @@ impl EtcdFile {
             last = change.at.main;
             info.versions += 1;
             info.data_bytes += change.data_bytes() as u64;
-            if count_keys && let Some(id) = blake3::hash(&change.key).as_bytes().first_chunk::<16>() {
-                let _ = if change.is_tombstone() { living.remove(id) } else { living.insert(*id) };
+            if count_keys && let Some(id) = blake3::hash(change.key).as_bytes().first_chunk::<16>() {
+                let _ = if change.put.is_none() { living.remove(id) } else { living.insert(*id) };
             }
             Ok(())
         })?;
@@ -216,7 +218,7 @@ impl EtcdFile {
         Ok(checksum)
     }
 
-    fn each_record(&self, mut take: impl FnMut(KeyRecord) -> Result<(), Error>) -> Result<u32, Error> {
+    fn each_record(&self, mut take: impl FnMut(KeyRecord<'_>) -> Result<(), Error>) -> Result<u32, Error> {
         let mut checksum = crc32fast::Hasher::new();
         self.each("key", |key, value| {
             checksum.update(key);

@@ -19,9 +19,9 @@
 
 use bytes::Bytes;
 
-use super::protobuf::{StoredMessage, push_bytes, push_item, push_number};
+use super::protobuf::{FieldValue, StoredMessage, each_field, push_bytes, push_item, push_number};
 use crate::model::access::{Access, PasswordHash, Permission, Role, User};
-use crate::model::change::{Change, ChangeKind};
+use crate::model::change_ref::{ChangeRef, PutRef};
 use crate::model::reply::Alarm;
 use crate::model::request::AlarmKind;
 use crate::model::types::{LeaseId, MemberId, Revision, RevisionPair};
@@ -42,8 +42,18 @@ const TOMBSTONE: u8 = b't';
 pub(super) type BucketRow = (Vec<u8>, Vec<u8>);
 
 pub(super) fn revision_key(at: RevisionPair, deletes: bool) -> Vec<u8> {
-    let suffix: &[u8] = if deletes { &[TOMBSTONE] } else { &[] };
-    [&at.main.0.to_be_bytes()[..], &[BETWEEN], &at.sub.to_be_bytes(), suffix].concat()
+    let mut key = Vec::new();
+    push_revision_key(&mut key, at, deletes);
+    key
+}
+
+pub(super) fn push_revision_key(out: &mut Vec<u8>, at: RevisionPair, deletes: bool) {
+    out.extend_from_slice(&at.main.0.to_be_bytes());
+    out.push(BETWEEN);
+    out.extend_from_slice(&at.sub.to_be_bytes());
+    if deletes {
+        out.push(TOMBSTONE);
+    }
 }
 
 pub(super) fn read_revision_key(bytes: &[u8]) -> Result<RevisionPair, String> {
@@ -72,34 +82,32 @@ pub(super) fn change_overhead_max(revision: Revision) -> u64 {
     REVISION_KEY_LEN as u64 + 6 + 2 * 4 + 2 * revision_len + 9 + 10
 }
 
-pub(super) fn push_change(out: &mut Vec<u8>, change: &Change) {
-    push_bytes(out, 1, &change.key);
-    if let ChangeKind::Put { create, version, lease, value } = &change.kind {
+pub(super) fn push_change(out: &mut Vec<u8>, change: ChangeRef<'_>) {
+    push_bytes(out, 1, change.key);
+    if let Some(PutRef { create, version, lease, value }) = change.put {
         push_number(out, 2, create.0);
         push_number(out, 3, change.at.main.0);
-        push_number(out, 4, *version);
+        push_number(out, 4, version);
         push_bytes(out, 5, value);
-        push_number(out, 6, *lease);
+        push_number(out, 6, lease);
     }
 }
 
-/// The key and the value of a change in the bucket `key`.
-pub(in crate::offline::snapshot) fn change_bytes(change: &Change) -> Vec<u8> {
-    let mut bytes = revision_key(change.at, change.is_tombstone());
-    push_change(&mut bytes, change);
-    bytes
+/// Appends the key and the value of a change in the bucket `key`.
+pub(in crate::offline::snapshot) fn push_record(out: &mut Vec<u8>, change: ChangeRef<'_>) {
+    push_revision_key(out, change.at, change.put.is_none());
+    push_change(out, change);
 }
 
 /// An entry of the bucket `key`.
 #[derive(Debug)]
-pub(super) enum KeyRecord {
-    /// A change that shares no memory with the page.
-    Change(Change),
+pub(super) enum KeyRecord<'a> {
+    Change(ChangeRef<'a>),
     /// An entry without a value only says that a restore raised the revision.
     Reached(Revision),
 }
 
-pub(super) fn read_record(key: &[u8], value: &[u8]) -> Result<KeyRecord, String> {
+pub(super) fn read_record<'a>(key: &[u8], value: &'a [u8]) -> Result<KeyRecord<'a>, String> {
     let (revision_key, deletes) = match key.split_last() {
         Some((&TOMBSTONE, revision_key)) if revision_key.len() == REVISION_KEY_LEN => (revision_key, true),
         _ => (key, false),
@@ -109,21 +117,24 @@ pub(super) fn read_record(key: &[u8], value: &[u8]) -> Result<KeyRecord, String>
         return Ok(KeyRecord::Reached(at.main));
     }
     let wrong = |what: String| format!("revision {}, change {}: {what}", at.main, at.sub);
-    let stored = StoredMessage::read(value).map_err(wrong)?;
-    let kind = if deletes {
-        ChangeKind::Tombstone
-    } else if stored.number(3) == at.main.0 {
-        let value = Bytes::copy_from_slice(stored.bytes(5));
-        ChangeKind::Put {
-            create: Revision(stored.number(2)),
-            version: stored.number(4),
-            lease: stored.number(6),
-            value,
-        }
-    } else {
-        return Err(wrong(format!("it says that it is of revision {}", stored.number(3))));
+    let mut key: &[u8] = &[];
+    let mut modified = 0;
+    let mut put = PutRef { create: Revision(0), version: 0, lease: 0, value: &[] };
+    let take = |field, value| match (field, value) {
+        (1, FieldValue::Bytes(bytes)) => key = bytes,
+        (2, FieldValue::Number(number)) => put.create = Revision(number),
+        (3, FieldValue::Number(number)) => modified = number,
+        (4, FieldValue::Number(number)) => put.version = number,
+        (5, FieldValue::Bytes(bytes)) => put.value = bytes,
+        (6, FieldValue::Number(number)) => put.lease = number,
+        _ => {}
     };
-    Ok(KeyRecord::Change(Change { key: Bytes::copy_from_slice(stored.bytes(1)), at, kind }))
+    each_field(value, take).map_err(wrong)?;
+
+    if !deletes && modified != at.main.0 {
+        return Err(wrong(format!("it says that it is of revision {modified}")));
+    }
+    Ok(KeyRecord::Change(ChangeRef { key, at, put: if deletes { None } else { Some(put) } }))
 }
 
 /// Leaves the time left out: an etcd without checkpoints would renew the lease to that time instead of its TTL.

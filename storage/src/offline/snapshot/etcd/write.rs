@@ -2,7 +2,7 @@
 
 use super::rows::{self, BucketRow};
 use crate::model::access::Access;
-use crate::model::change::Change;
+use crate::model::change_ref::ChangeRef;
 use crate::model::reply::Alarm;
 use crate::model::types::{MemberId, Revision, RevisionPair};
 use crate::mvcc::read::StoredSizes;
@@ -29,6 +29,8 @@ pub(in crate::offline::snapshot) struct EtcdWriter {
     pub(in crate::offline::snapshot) pages: BoltWriter,
     /// The file's `consistent_index`.
     applied_index: u64,
+    /// A buffer for the key of a change.
+    key: Vec<u8>,
 }
 
 impl EtcdWriter {
@@ -66,7 +68,7 @@ impl EtcdWriter {
             BucketSize { entries: own, bytes: own * 17 + 24, key_len: 9 },
         ];
         let pages = BoltWriter::new(small.iter().map(|(_, rows)| size_of_rows(rows)).chain(later));
-        let mut writer = EtcdWriter { pages, applied_index: members.applied_index };
+        let mut writer = EtcdWriter { pages, applied_index: members.applied_index, key: Vec::new() };
         small.into_iter().for_each(|(name, rows)| writer.bucket(name, rows));
         writer
     }
@@ -78,8 +80,10 @@ impl EtcdWriter {
     }
 
     /// Adds a change, the newest first.
-    pub(in crate::offline::snapshot) fn change(&mut self, change: &Change) {
-        self.pages.add(&rows::revision_key(change.at, change.is_tombstone()), |out| rows::push_change(out, change));
+    pub(in crate::offline::snapshot) fn change(&mut self, change: ChangeRef<'_>) {
+        self.key.clear();
+        rows::push_revision_key(&mut self.key, change.at, change.put.is_none());
+        self.pages.add(&self.key, |out| rows::push_change(out, change));
     }
 
     /// Ends the changes. At its start etcd compacts from `finished` to `scheduled`.
