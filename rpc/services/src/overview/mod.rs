@@ -1,6 +1,5 @@
 //! The call `Overview`: members, space, backup and certificates of one moment, for `sternpost status`.
 
-mod old_revisions;
 pub mod problems;
 
 use std::sync::Arc;
@@ -13,29 +12,23 @@ use rpc_state::metrics::data_limit;
 use rpc_wire::pb::sternpost::v1 as pb;
 
 use crate::context::Context;
-use old_revisions::{OldRevisions, RevisionCounter};
 use problems::{HealthFacts, HealthProblem, condition, member_state};
 
 /// Answers the call.
 #[derive(Debug)]
 pub(super) struct Overview {
     context: Arc<Context>,
-    counter: RevisionCounter,
 }
 
 impl Overview {
     pub(super) fn new(context: Arc<Context>) -> Overview {
-        Overview { context, counter: RevisionCounter::new() }
+        Overview { context }
     }
 
     /// Only a caller who may see all keys learns the prefix that fills the store.
     pub(super) async fn answer(&self, request: &pb::OverviewRequest, may_see_keys: bool) -> pb::OverviewResponse {
         let Context { keyspace, config, .. } = &*self.context;
-        let members = async { if request.asks_members { config.node.roll_call().await } else { Vec::new() } };
-        let old = async {
-            if request.counts_revisions { self.counter.count(keyspace).await } else { OldRevisions::default() }
-        };
-        let (members, old) = tokio::join!(members, old);
+        let members = if request.asks_members { config.node.roll_call().await } else { Vec::new() };
 
         let status = keyspace.status();
         let now_ms = keyspace.server().wall_ms();
@@ -61,23 +54,32 @@ impl Overview {
             compacted: status.compacted.0,
             members: members.iter().map(member).collect(),
             problems: problems.into_iter().map(problem).collect(),
-            space: Some(self.space(old, full_store.unwrap_or_default())),
+            space: Some(self.space(full_store.unwrap_or_default())),
             backup: backup.as_ref().map(backup_reach),
             certificates: certificates.iter().map(certificate).collect(),
         }
     }
 
-    fn space(&self, old: OldRevisions, full_store: String) -> pb::OverviewSpace {
+    fn space(&self, full_store: String) -> pb::OverviewSpace {
         let space = self.context.keyspace.maintenance().space_use();
         let limit = data_limit(&self.context.keyspace, self.context.config.quota_bytes);
+        let (old_bytes, compacted_bytes) = self.context.keyspace.maintenance().old_version_bytes();
+        let retention = self.context.config.history_retention.unwrap_or_default();
+
+        // Compacted versions in memory are shown as the next flush leaves them: dropped, or as kept history.
+        let (used_bytes, history_bytes) = if retention.is_zero() {
+            (space.used_bytes.saturating_sub(compacted_bytes), space.history_bytes)
+        } else {
+            (space.used_bytes, space.history_bytes + compacted_bytes)
+        };
         pb::OverviewSpace {
-            used_bytes: space.used_bytes,
+            used_bytes,
             limit_bytes: limit.bytes,
             is_limited_by_volume: limit.by_volume,
-            old_revision_bytes: old.bytes,
-            is_counted: old.is_complete,
-            history_bytes: space.history_bytes,
-            history_retention_ms: milliseconds(self.context.config.history_retention.unwrap_or_default()),
+            old_revision_bytes: old_bytes.min(used_bytes.saturating_sub(history_bytes)),
+            is_counted: true,
+            history_bytes,
+            history_retention_ms: milliseconds(retention),
             full_store,
         }
     }

@@ -5,6 +5,7 @@ use storage_types::SpaceUse;
 use crate::engine::space::COMPACTOR_KEY;
 use crate::keyspace::Keyspace;
 use crate::keyspace::handles::MaintenanceHandle;
+use crate::memtable::replaced::VersionSpace;
 use crate::model::error::Error;
 use crate::model::history::HistoryLoss;
 use crate::model::types::{Revision, RevisionPair};
@@ -41,6 +42,33 @@ impl MaintenanceHandle<'_> {
         space.history_bytes = head.retention.kept_bytes().total();
         space.writes_wait = head.disk.puts_lack_space();
         space
+    }
+
+    /// Estimates the bytes of replaced and deleted versions: those that await a compaction, and those that are
+    /// compacted but await a flush. It uses running sums, and touches no file.
+    pub fn old_version_bytes(self) -> (u64, u64) {
+        let shared = &self.0.inner.shared;
+        let head = shared.published();
+        let (sources, compacted) = (head.sources.clone(), head.compacted);
+        let history_bytes = head.retention.kept_bytes().total();
+        drop(head);
+
+        let db = &sources.db;
+        let flushed = db.applied().revision;
+        // A deletion also keeps its key's row in the index.
+        let in_file = db.old_bytes() + shared.db().deleted_bytes() / 2;
+        let in_file = if compacted < flushed { in_file.saturating_sub(history_bytes) } else { 0 };
+
+        // Replaced values are taken to be as well compressed as the others.
+        let uncompressed = u128::from(db.data_bytes() - db.old_data_bytes()).max(1);
+        let bytes_of = |space: VersionSpace| {
+            let stored = u128::from(space.compressible_bytes) * u128::from(db.current_bytes()) / uncompressed;
+            u64::try_from(stored).unwrap_or(space.compressible_bytes) + space.other_bytes
+        };
+        let [written, hidden, all] = [flushed, compacted.max(flushed), Revision(i64::MAX)].map(|revision| {
+            sources.memtables().map(|memtable| bytes_of(memtable.read().replaced.upto(revision))).sum::<u64>()
+        });
+        (in_file + all.saturating_sub(hidden), hidden.saturating_sub(written))
     }
 
     /// The figures of the puts that were refused since the last call, or that would be refused now.

@@ -8,3 +8,4 @@ mod listing;
 mod long_lists;
 mod metering;
 mod permits;
+mod whole_store;

@@ -1,0 +1,90 @@
+//! Questions about the whole store: the space of old versions, and the records of HashKV.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::fs::sim::Prng;
+use crate::testing::visits;
+
+const VALUE_BYTES: u64 = 100_000;
+
+/// `old_version_bytes` as numbers of values. It must neither flush nor visit a row.
+fn old_values(keyspace: &Keyspace) -> (u64, u64) {
+    let flushed = || keyspace.inner.shared.view().sources.db.applied();
+    let before = flushed();
+    let ((uncompacted, compacted), rows) = visits::count(|| keyspace.maintenance().old_version_bytes());
+    assert_eq!((rows, flushed()), (0, before));
+    ((uncompacted + VALUE_BYTES / 2) / VALUE_BYTES, (compacted + VALUE_BYTES / 2) / VALUE_BYTES)
+}
+
+#[test]
+fn the_space_of_old_versions_is_known_without_a_flush_or_a_walk() {
+    let options = Options { memtable_bytes: 16 << 20, ..small() };
+    let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
+    let mut rng = kit::Rng::new(1);
+    let mut write = |name| keyspace.put(put(name, rng.bytes(VALUE_BYTES as usize))).wait().unwrap().revision;
+    for name in ["a", "a", "b", "c"] {
+        write(name);
+    }
+    assert_eq!(old_values(&keyspace), (1, 0));
+    keyspace.flush().unwrap();
+    assert_eq!(old_values(&keyspace), (1, 0));
+
+    let replaced_at = write("b");
+    keyspace.delete_range(DeleteRange { range: KeyRange::all(), prev_kv: false }).wait().unwrap();
+    assert_eq!(old_values(&keyspace), (5, 0));
+
+    keyspace.compact(replaced_at).wait().unwrap();
+    assert_eq!(old_values(&keyspace), (3, 1));
+    keyspace.maintenance().wait_swept(replaced_at).unwrap();
+    assert_eq!(old_values(&keyspace), (3, 0));
+}
+
+/// The revision pairs of the hashed records, in order.
+fn hashed(keyspace: &Keyspace, revision: Revision, compacted: Revision) -> Result<Vec<RevisionPair>, Error> {
+    let number = |bytes: &[u8]| i64::from_be_bytes(*bytes.first_chunk().unwrap());
+    let pair = |record: &&[u8]| RevisionPair { main: Revision(number(record)), sub: number(&record[9..]) };
+    let mut pairs = Vec::new();
+    let mut prepend = |records: &[&[u8]]| drop(pairs.splice(..0, records.iter().map(pair)));
+    keyspace.server().hashed_records(revision, compacted, &ToTheEnd, &mut prepend)?;
+    Ok(pairs)
+}
+
+fn seen_at(changes: &[Arc<Change>], revision: Revision) -> BTreeSet<RevisionPair> {
+    let earlier = changes.iter().filter(|change| change.at.main <= revision);
+    let newest: std::collections::HashMap<_, _> = earlier.map(|change| (&change.key, change)).collect();
+    newest.values().filter(|change| !change.is_tombstone()).map(|change| change.at).collect()
+}
+
+#[test]
+fn the_hashed_records_are_the_uncompacted_changes_and_the_older_puts_that_a_read_sees() {
+    for seed in seeds(4) {
+        let keyspace = Machine::new(seed).open().unwrap();
+        let mut rng = Prng::new(seed);
+        let mut changes = Vec::new();
+        let mut compacted = Revision(-1);
+        for _ in 0..6 {
+            let from = keyspace.revision().next();
+            for _ in 0..60 {
+                let value = vec![b'v'; [5, 100, 6000][rng.below(3) as usize]];
+                keyspace.put(put(&format!("key {}", rng.below(30)), value)).wait().unwrap();
+                let range = if rng.below(20) == 0 { KeyRange::all() } else { KeyRange::prefix(key("key 1")) };
+                keyspace.delete_range(DeleteRange { range, prev_kv: false }).wait().unwrap();
+            }
+            changes.extend(history(&keyspace, from.0));
+            let outdated = std::mem::replace(&mut compacted, Revision(from.0 + rng.below(40) as i64));
+            keyspace.compact(compacted).wait().unwrap();
+            assert!(matches!(hashed(&keyspace, keyspace.revision(), outdated), Err(Error::Compacted { .. })));
+
+            for revision in (compacted.0..=keyspace.revision().0).map(Revision) {
+                let mut seen = seen_at(&changes, revision);
+                if seen.is_empty() {
+                    seen = seen_at(&changes, compacted);
+                }
+                let pairs = changes.iter().map(|change| change.at).filter(|at| at.main <= revision);
+                let expected: Vec<_> = pairs.filter(|at| at.main > compacted || seen.contains(at)).collect();
+                assert_eq!(hashed(&keyspace, revision, compacted), Ok(expected), "at {revision}");
+            }
+        }
+    }
+}
