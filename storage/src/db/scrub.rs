@@ -11,13 +11,14 @@
 //! A defragmented database file has the same rows, so a scrub continues there from the same key. Only the pointers
 //! into the WAL have become values, so a walk of `changes` that may have passed some begins again.
 //!
-//! The scrub also looks up each row by its key, checks the chunks of long values, and checks the values in the WAL
-//! against the checksums in their rows. Its findings enter the verdict on the file; a whole scrub without one ends it.
+//! The scrub also checks that lookups find the rows, that long values have their chunks, and that the values in the WAL
+//! match the checksums in their rows. Its findings enter the verdict on the file; a whole scrub without one ends it.
 
 use std::cell::RefCell;
 use std::sync::Arc;
 
 use redb::ReadableTable;
+use twox_hash::XxHash3_128;
 
 use crate::db::file::errors::{InTable, name_file};
 use crate::db::file::verdict::Severity;
@@ -27,7 +28,7 @@ use crate::db::read::scan::ScannedRows;
 use crate::db::schema::chunk_check::ChunkCheck;
 use crate::db::schema::kept_index;
 use crate::db::schema::layout;
-use crate::db::schema::layout::{ChangeValue, Indexed, Quoted, Stored, VersionAt};
+use crate::db::schema::layout::{ChangeValue, Indexed, Quoted, Row, Stored, VersionAt};
 use crate::db::schema::tables::{Sum, TableId};
 use crate::db::schema::transaction::RowObserver;
 use crate::db::{Db, DbReader, Totals, Version};
@@ -65,7 +66,7 @@ pub(super) struct Scrub {
     /// Per table, the current sum of the rows already passed.
     passed: [Sum; TableId::ALL.len()],
     /// The summed fingerprints of the passed rows of `index` and of `changes`.
-    versions: [u64; 2],
+    versions: [u128; 2],
     /// Rows of each table that do not match their checksum.
     altered: [u64; TableId::ALL.len()],
     /// The findings of the verdict when the walk began.
@@ -98,7 +99,7 @@ impl Scrub {
         let Some(table) = reader.meta.sums.tables().nth(self.table) else {
             return Ok(Scrubbed { done: true, ..did });
         };
-        let rows = reader.open_table(table)?;
+        let mut lookups = LookupCheck::new(reader, table)?;
         let leases = reader.open_table(TableId::Leases)?;
         let mut bytes = 0;
         let mut more = false;
@@ -113,14 +114,7 @@ impl Scrub {
             if !self.behind.is_empty() && *key <= *self.behind {
                 return Err(layout::out_of_order(table.name(), key));
             }
-            // Iteration ignores the keys in branch pages, but lookups depend on them.
-            let mut found = rows.get(key).in_table(table.name())?;
-            if let (None, Some(kept)) = (&found, reader.kept_partition(table)) {
-                found = kept.get(key).in_table(table.name())?;
-            }
-            if found.is_none_or(|found| found.value() != row) {
-                return Err(layout::not_found(table.name(), key));
-            }
+            lookups.pass(key, row)?;
             if let Err(error) = check_row(reader, &leases, table, key, row) {
                 if !is_harmless(reader, table, key, row) {
                     return Err(error);
@@ -141,6 +135,7 @@ impl Scrub {
             bytes += key.len() + row.len();
             Ok(true)
         })?;
+        lookups.end_page()?;
         chain.end()?;
         if more
             && table == TableId::Changes
@@ -192,6 +187,57 @@ impl Scrub {
     }
 }
 
+/// Checks that a lookup finds each row of a walk. A walk ignores the keys in branch pages, but lookups depend on them.
+///
+/// It looks up only the first and the last row of each page. If both lead to that page, so does every key between them.
+struct LookupCheck<'a> {
+    table: TableId,
+    rows: ScannedRows,
+    kept_rows: Option<&'a ScannedRows>,
+    /// The last row, unless it was looked up. Its key is empty then.
+    unchecked: Row,
+    /// Where the last row ends in memory. The rows of one page are adjacent there, and those of two pages are not.
+    end: *const u8,
+}
+
+impl LookupCheck<'_> {
+    fn new(reader: &DbReader, table: TableId) -> Result<LookupCheck<'_>, Error> {
+        let rows = reader.open_table(table)?;
+        let kept_rows = reader.kept_partition(table);
+        Ok(LookupCheck { table, rows, kept_rows, unchecked: Row::default(), end: std::ptr::null() })
+    }
+
+    /// Takes the next row, borrowed from its page. The keys must ascend.
+    fn pass(&mut self, key: &[u8], row: &[u8]) -> Result<(), Error> {
+        let addresses = row.as_ptr_range();
+        if std::mem::replace(&mut self.end, addresses.end) != addresses.start {
+            self.end_page()?;
+            return self.look_up(key, row);
+        }
+        key.clone_into(&mut self.unchecked.0);
+        row.clone_into(&mut self.unchecked.1);
+        Ok(())
+    }
+
+    fn end_page(&mut self) -> Result<(), Error> {
+        let (key, row) = &self.unchecked;
+        if !key.is_empty() {
+            self.look_up(key, row)?;
+        }
+        self.unchecked.0.clear();
+        Ok(())
+    }
+
+    fn look_up(&self, key: &[u8], row: &[u8]) -> Result<(), Error> {
+        let name = self.table.name();
+        let mut found = self.rows.get(key).in_table(name)?;
+        if let (None, Some(kept)) = (&found, self.kept_rows) {
+            found = kept.get(key).in_table(name)?;
+        }
+        if found.is_some_and(|found| found.value() == row) { Ok(()) } else { Err(layout::not_found(name, key)) }
+    }
+}
+
 /// Names the key and the revision of a value that cannot be read from the WAL.
 fn of_version(error: Error, key: &[u8], row: &[u8]) -> Error {
     match (error, layout::read_change_key(key), layout::read_change_row(key, row)) {
@@ -213,7 +259,7 @@ fn check_row(
     match table {
         TableId::Index => {
             layout::split_index_key(key)?;
-            layout::versions_of(key, row).map(drop)
+            layout::read_index_row(key, row)?.try_for_each(|version| version.map(drop))
         }
         TableId::Changes => {
             let (_, number) = layout::read_revision_key(key)?;
@@ -305,15 +351,15 @@ fn missing_of(reader: &DbReader, versions: &[VersionAt]) -> Result<Option<Vec<u8
 }
 
 /// The sum of the hashes of a row's versions. A version has the same hash in `index` and `changes`.
-fn fingerprint(table: TableId, key: &[u8], row: &[u8]) -> u64 {
+fn fingerprint(table: TableId, key: &[u8], row: &[u8]) -> u128 {
     // A corrupt row adds nothing; `altered` counts it.
     versions_of(table, key, row).unwrap_or_default()
 }
 
-fn versions_of(table: TableId, key: &[u8], row: &[u8]) -> Result<u64, Error> {
+fn versions_of(table: TableId, key: &[u8], row: &[u8]) -> Result<u128, Error> {
     if table == TableId::Index {
         let (prefix, _) = layout::split_index_key(key)?;
-        let mut sum = 0_u64;
+        let mut sum = 0_u128;
         for version in layout::read_index_row(key, row)? {
             let (at, version) = version?;
             let kind = match version {
@@ -338,15 +384,10 @@ fn versions_of(table: TableId, key: &[u8], row: &[u8]) -> Result<u64, Error> {
     Ok(mixed(&layout::key_prefix(row.key), at, kind))
 }
 
-fn mixed(prefix: &[u8], at: RevisionPair, (kind, len): (u64, u64)) -> u64 {
-    let mut hasher = blake3::Hasher::new();
-    [at.main.0.cast_unsigned(), at.sub.cast_unsigned(), kind, len].iter().for_each(|number| {
-        hasher.update(&number.to_be_bytes());
-    });
-    hasher.update(prefix);
-    let mut short = [0; 8];
-    hasher.finalize_xof().fill(&mut short);
-    u64::from_be_bytes(short)
+fn mixed(prefix: &[u8], at: RevisionPair, (kind, len): (u64, u64)) -> u128 {
+    let [main, sub] = [at.main.0, at.sub].map(i64::cast_unsigned);
+    let numbers = [XxHash3_128::oneshot(prefix), main.into(), sub.into(), kind.into(), len.into()];
+    XxHash3_128::oneshot(numbers.map(u128::to_le_bytes).as_flattened())
 }
 
 impl Db {
@@ -423,7 +464,7 @@ pub(super) type ScrubState = Option<RefCell<Scrub>>;
 
 impl DbReader {
     /// Scrubs everything, decodes the encoded values, and compares the totals. Cost: the whole file up to three
-    /// times, and one lookup per row. Errors: `Corrupt`, `Io`.
+    /// times, and two lookups per page. Errors: `Corrupt`, `Io`.
     pub(crate) fn verify(&self) -> Result<(), Error> {
         let mut scrub = Scrub::default();
         loop {
@@ -517,7 +558,8 @@ impl DbReader {
             let (prefix, _) = layout::split_index_key(key)?;
             let user_key = layout::unescape(prefix)?;
             if last.0 != prefix {
-                last = (prefix.to_vec(), None);
+                prefix.clone_into(&mut last.0);
+                last.1 = None;
             }
             for version in layout::read_index_row(key, row)? {
                 let (at, version) = version?;

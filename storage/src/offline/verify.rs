@@ -41,7 +41,7 @@ pub struct VerifyReport {
 /// its totals, `index` against `changes`, attached keys against leases. In the WAL: each frame and segment, the chain
 /// of digests, and the commands that a start would apply.
 ///
-/// Cost: three reads of the database file, one of the WAL, and a lookup per row. Corruption is in the report. Errors if
+/// Cost: three reads of the database file, one of the WAL, and two lookups per page. Corruption is in the report. Errors if
 /// the directory cannot be checked: `Io`, also if another process has locked it or a newer release wrote its database
 /// file; `Corrupt` if its identity is corrupt or missing.
 pub fn verify(dir: &Path, fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Result<VerifyReport, Error> {

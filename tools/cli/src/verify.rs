@@ -40,10 +40,13 @@ pub(super) fn run(args: &VerifyArgs) -> Result<String, CommandError> {
     }
 }
 
+/// The check reads the file in order. A larger cache would only pass the pages through colder memory.
+const CACHE_BYTES: usize = 2 << 20;
+
 fn verify(dir: &Path) -> Result<String, CommandError> {
     let begun = Instant::now();
-    let report = cluster::verify(dir, &Environment::system(), Options::standard().cache_bytes)
-        .map_err(|error| with_next_step(&error, dir))?;
+    let report =
+        cluster::verify(dir, &Environment::system(), CACHE_BYTES).map_err(|error| with_next_step(&error, dir))?;
     let line = format!(
         "base_revision={} base_compacted={} versions={} rows={} frames={} frames_ahead={} torn_bytes={} seconds={:.1}",
         report.revision,

@@ -206,14 +206,15 @@ impl Defragmentation {
 
 /// Copies a row of `index` as it was at a revision: flushes have added versions since.
 fn copy_versions(builder: &mut Builder, key: &[u8], row: &[u8], upto: RevisionPair) -> Result<(), Error> {
-    let (_, oldest) = layout::split_index_key(key)?;
-    let mut versions = layout::versions_of(key, row)?;
-    if versions.last().is_some_and(|(newest, _)| *newest <= upto) {
+    let (newest, _) = layout::read_index_row(key, row)?.newest(RevisionPair::MAX)?;
+    if newest <= upto {
         return builder.append(TableId::Index, key, row);
     }
+    let (_, oldest) = layout::split_index_key(key)?;
     if oldest > upto {
         return Ok(());
     }
+    let mut versions = layout::versions_of(key, row)?;
     versions.retain(|(at, _)| *at <= upto);
     builder.append(TableId::Index, key, &layout::index_row(key, &versions))
 }
