@@ -126,7 +126,7 @@ impl Import {
             return Err(Error::RequestTooLarge { size, limit });
         }
         failpoint!(Import, Err);
-        self.digest = self.digest.chain(&content(&change));
+        self.digest = chain(self.digest, &change);
         self.last = change.at;
         self.report.versions += 1;
         self.writer.push(&mut self.memtable, change)?;
@@ -225,6 +225,7 @@ impl Import {
         let digest = self.digest;
         self.flush(Applied { position: POSITION, digest, revision, compacted, time_ms: now_ms })?;
         let db = self.writer.settled()?;
+        db.skip_needless_sweep()?;
         let fs = &self.environment.fs;
         let wal = self.directory.identity.wal;
         let wal =
@@ -322,18 +323,19 @@ const UNFINISHED: Applied = Applied {
     time_ms: 0,
 };
 
-/// Encodes a change for the digest. Different changes give different bytes.
-fn content(change: &Change) -> Vec<u8> {
+/// `Digest::chain` with an encoding of the change, in which different changes give different bytes.
+///
+/// BLAKE3 hashes the kilobytes of an input in parallel, but only if it gets them in one piece.
+fn chain(digest: Digest, change: &Change) -> Digest {
     let (fields, value) = match &change.kind {
         ChangeKind::Put { create, version, lease, value } => ([1, create.0, *version, *lease], value.as_ref()),
         ChangeKind::Tombstone => ([0; 4], &[][..]),
     };
     let key_len = i64::try_from(change.key.len()).unwrap_or(i64::MAX);
-    let mut bytes = numbers(&[change.at.main.0, change.at.sub, key_len]);
-    bytes.extend(numbers(&fields));
-    bytes.extend_from_slice(&change.key);
-    bytes.extend_from_slice(value);
-    bytes
+    let head = [change.at.main.0, change.at.sub, key_len].map(i64::to_le_bytes);
+    let fields = fields.map(i64::to_le_bytes);
+    let bytes = [&digest.0[..], head.as_flattened(), fields.as_flattened(), &change.key[..], value].concat();
+    Digest(*blake3::hash(&bytes).as_bytes().first_chunk().expect("a hash is longer"))
 }
 
 fn numbers(numbers: &[i64]) -> Vec<u8> {
@@ -342,4 +344,18 @@ fn numbers(numbers: &[i64]) -> Vec<u8> {
 
 fn wrong(reason: String) -> Error {
     Error::corrupt("what is imported", reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Members that restore one snapshot with different releases compare their digests.
+    #[test]
+    fn a_change_enters_the_digest_as_a_frame_of_its_numbers_and_bytes_would() {
+        let kind = ChangeKind::Put { create: Revision(2), version: 3, lease: 4, value: vec![7; 3000].into() };
+        let change = Change { key: "k".into(), at: RevisionPair { main: Revision(5), sub: 6 }, kind };
+        let frame = [numbers(&[5, 6, 1, 1, 2, 3, 4]), b"k".to_vec(), vec![7; 3000]].concat();
+        assert_eq!(chain(Digest([9; 16]), &change), Digest([9; 16]).chain(&frame));
+    }
 }

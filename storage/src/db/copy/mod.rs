@@ -3,4 +3,5 @@
 pub(super) mod builder;
 pub(super) mod defragmentation;
 mod inlining;
+mod needless_sweep;
 pub(crate) mod transfer;

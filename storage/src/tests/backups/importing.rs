@@ -61,6 +61,31 @@ fn the_same_input_gives_the_same_database_file() {
     assert!(one == other);
 }
 
+#[test]
+fn the_first_sweep_is_skipped_only_if_the_import_has_left_it_nothing_to_delete() {
+    let put_at = |main: i64| Change {
+        key: "key".into(),
+        at: RevisionPair { main: Revision(main), sub: 0 },
+        kind: ChangeKind::Put { create: Revision(2), version: main - 1, lease: 0, value: "value".into() },
+    };
+    let made = Made { changes: (2..=200).map(put_at).collect(), revision: Revision(200), leases: Vec::new() };
+    let machine = Machine::new(1);
+    import(&machine, &made, 150).unwrap();
+    let fs = machine.environment().fs;
+    let file = dir().join("base.redb");
+    let imported = crate::db::DbReader::of_file(&fs, &file, 1 << 20).unwrap();
+    assert_eq!((imported.swept(), imported.changes_stored()), (Revision(150), 51));
+
+    // This flush leaves the compacted versions in the file.
+    let db = crate::db::Db::create(&fs, &dir().join("other.redb"), 1 << 20).unwrap();
+    let mut memtable = crate::memtable::MemtableData::default();
+    made.changes.into_iter().for_each(|change| memtable.push(change));
+    memtable.applied = imported.applied();
+    db.flush(&memtable, crate::db::Garbage::Leave).unwrap();
+    db.skip_needless_sweep().unwrap();
+    assert_eq!(db.swept(), Revision(0));
+}
+
 fn all_at(keyspace: &Keyspace, revision: i64) -> Result<Vec<KeyValue>, Error> {
     keyspace
         .range(&RangeRequest { at: At::Revision(revision), ..RangeRequest::new(KeyRange::all()) })

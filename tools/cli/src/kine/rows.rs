@@ -1,5 +1,7 @@
 //! Parses the lines that `query.rs` makes a client print: columns between tabs, bytes in hexadecimal.
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 
 /// The first line: the state of the whole table.
@@ -64,8 +66,9 @@ impl KineRow {
     }
 }
 
+/// The last column, which may be long, is not searched for further tabs. Its parser refuses them.
 fn columns<const COUNT: usize>(line: &[u8]) -> Result<[&[u8]; COUNT], String> {
-    let columns: Vec<&[u8]> = line.split(|byte| *byte == b'\t').take(COUNT + 1).collect();
+    let columns: Vec<&[u8]> = line.splitn(COUNT, |byte| *byte == b'\t').collect();
     columns.try_into().map_err(|_| format!("a line does not have {COUNT} columns"))
 }
 
@@ -74,6 +77,28 @@ fn number<T: std::str::FromStr>(text: &[u8], column: &str) -> Result<T, String> 
     str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or_else(|| format!("{column} is not a number"))
 }
 
+/// The value of each hexadecimal digit, and `NO_DIGIT` for any other byte.
+static DIGITS: LazyLock<[u8; 256]> = LazyLock::new(|| {
+    let digit = |byte: usize| u8::try_from(char::from(u8::try_from(byte).ok()?).to_digit(16)?).ok();
+    std::array::from_fn(|byte| digit(byte).unwrap_or(NO_DIGIT))
+});
+const NO_DIGIT: u8 = 0xFF;
+
+/// The crate `hex` branches on each digit, which would take longer than the rest of the import.
+#[expect(clippy::indexing_slicing, reason = "the table has an entry for every byte")]
 fn from_hex(text: &[u8], column: &str) -> Result<Bytes, String> {
-    hex::decode(text).map(Bytes::from).map_err(|_| format!("{column} is not hexadecimal"))
+    let digits = &*DIGITS;
+    let (pairs, rest) = text.as_chunks::<2>();
+    let mut bytes = vec![0; pairs.len()];
+    let mut all_digits = 0;
+    for (byte, [high, low]) in bytes.iter_mut().zip(pairs) {
+        let (high, low) = (digits[usize::from(*high)], digits[usize::from(*low)]);
+        all_digits |= high | low;
+        *byte = high << 4 | low;
+    }
+    if rest.is_empty() && all_digits != NO_DIGIT {
+        Ok(bytes.into())
+    } else {
+        Err(format!("{column} is not hexadecimal"))
+    }
 }
