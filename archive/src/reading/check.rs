@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use storage::{Change, Environment, Key, KeyRange, KeyValue, Keyspace, Options, Revision, SnapshotFile};
+use twox_hash::XxHash3_128;
 
 use super::chain::Chain;
 use super::choice::{Moment, RestoreRequest};
@@ -54,34 +55,39 @@ impl KeySums {
         Ok(sums)
     }
 
-    /// Leases may expire meanwhile, so it reads at a revision.
-    fn of_keyspace(keyspace: &Keyspace, revision: Revision) -> Result<KeySums, storage::Error> {
-        let mut sums = KeySums::default();
+    fn apply(&mut self, change: &Change) {
+        match change.key_value() {
+            Some(kv) => _ = self.0.insert(key_hash(&kv.key), hash_of(&kv)),
+            None => _ = self.0.remove(&key_hash(&change.key)),
+        }
+    }
+
+    fn total(&self) -> u64 {
+        self.0.values().copied().fold(0, u64::wrapping_add)
+    }
+
+    /// The `total` of the keys in a keyspace. Leases may expire meanwhile, so it reads at a revision.
+    fn total_of(keyspace: &Keyspace, revision: Revision) -> Result<u64, storage::Error> {
+        let mut total = 0_u64;
         let mut range = KeyRange::all();
         loop {
             let view = keyspace.history();
             let (found, next) = view.scan(&range, revision, SCAN_KEYS)?;
             for version in found.iter().filter(|version| !version.is_deletion()) {
-                sums.put(&view.fetch(version)?);
+                total = total.wrapping_add(hash_of(&view.fetch(version)?));
             }
-            let Some(next) = next else { return Ok(sums) };
+            let Some(next) = next else { return Ok(total) };
             range.start = Key::new(next)?;
         }
     }
+}
 
-    fn apply(&mut self, change: &Change) {
-        match change.key_value() {
-            Some(kv) => self.put(&kv),
-            None => _ = self.0.remove(&key_hash(&change.key)),
-        }
-    }
-
-    fn put(&mut self, kv: &KeyValue) {
-        let mut hasher = blake3::Hasher::new();
-        hasher.update(&[kv.create_revision, kv.mod_revision, kv.version, kv.lease].map(i64::to_le_bytes).concat());
-        let hash = hasher.update(&kv.value).finalize();
-        self.0.insert(key_hash(&kv.key), u64::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash is longer")));
-    }
+fn hash_of(kv: &KeyValue) -> u64 {
+    let numbers = [kv.create_revision, kv.mod_revision, kv.version, kv.lease].map(i64::to_le_bytes);
+    let parts =
+        [&kv.key[..], numbers.as_flattened(), &kv.value[..]].map(|part| XxHash3_128::oneshot(part).to_le_bytes());
+    let hash = XxHash3_128::oneshot(parts.as_flattened()).to_le_bytes();
+    u64::from_le_bytes(*hash.first_chunk().expect("a hash is longer"))
 }
 
 /// Checks a timeline by reading every object. Each full snapshot must equal the previous one plus the incrementals
@@ -104,7 +110,9 @@ pub fn check_timeline(
     for object in &timeline.objects {
         let name = &object.name;
         let checked = if name.is_full() {
-            reader.full_snapshot(name, progress).and_then(|snapshot| walk.check_full_snapshot(name, &snapshot))
+            // Only one full snapshot takes temporary space at a time.
+            walk.last_full_snapshot = None;
+            reader.full_snapshot(name, progress).and_then(|snapshot| walk.check_full_snapshot(name, snapshot))
         } else {
             progress(Progress::Downloaded(object.bytes));
             incrementals.next().map_or(Ok(()), |(_, incremental)| walk.check_incremental(name, incremental?))
@@ -153,6 +161,8 @@ struct TimelineWalk {
     restore_bytes: (u64, u64),
     /// The state after the objects so far; `None` before the first intact full snapshot.
     state: Option<(Chain, KeySums)>,
+    /// The trial restore need not download it again.
+    last_full_snapshot: Option<(ObjectName, SnapshotFile)>,
 }
 
 impl TimelineWalk {
@@ -170,12 +180,13 @@ impl TimelineWalk {
         }
     }
 
-    fn check_full_snapshot(&mut self, name: &ObjectName, snapshot: &SnapshotFile) -> Result<(), ArchiveError> {
-        let sums = KeySums::of_full_snapshot(snapshot)?;
+    fn check_full_snapshot(&mut self, name: &ObjectName, snapshot: SnapshotFile) -> Result<(), ArchiveError> {
+        let sums = KeySums::of_full_snapshot(&snapshot)?;
         let earlier = self.state.take().filter(|(chain, _)| chain.end.revision == name.end.revision);
         self.report.compared_fulls += usize::from(earlier.is_some());
         let differs = earlier.is_some_and(|(_, expected)| expected != sums);
-        self.state = Some((Chain::of_full_snapshot(name, snapshot), sums));
+        self.state = Some((Chain::of_full_snapshot(name, &snapshot), sums));
+        self.last_full_snapshot = Some((*name, snapshot));
         if differs { Err(ArchiveError::corrupt(name, "it differs from the objects that lead to it")) } else { Ok(()) }
     }
 
@@ -196,18 +207,19 @@ impl TimelineWalk {
     ) -> Result<(), ArchiveError> {
         let choice = RestoreRequest { timeline: Some(timeline), ..RestoreRequest::default() };
         let plan = RestorePlan::of(reader.bucket, catalog, &choice)?;
-        let download = reader.download_planned(catalog, &plan, &|_| true, &mut |_| {})?;
+        let download = reader.download_rest(catalog, &plan, self.last_full_snapshot.take(), &|_| true, &mut |_| {})?;
         let temp_dir = reader.temporary_directory()?;
         let dir = temp_dir.path().join("data");
         let restored = download.restore(&dir, 0, environment, &mut |_| {})?;
         let mut options = Options::for_directory(environment.fs.as_ref(), &dir);
         options.ballast_bytes = 0;
         options.quota_bytes = None;
+        options.caches_values = false;
         let keyspace = Keyspace::open(&dir, options, environment.clone())?;
         keyspace.verify()?;
-        let found = KeySums::of_keyspace(&keyspace, restored.revision)?;
+        let found = KeySums::total_of(&keyspace, restored.revision)?;
         keyspace.close()?;
-        if self.state.as_ref().is_none_or(|(_, expected)| *expected != found) {
+        if self.state.as_ref().is_none_or(|(_, expected)| expected.total() != found) {
             return Err(ArchiveError::corrupt(
                 format!("the line {timeline}"),
                 "its restored keys differ from its objects",

@@ -76,7 +76,7 @@ pub struct Download {
 pub struct RestorePlan {
     choice: RestoreRequest,
     timeline: TimelineObjects,
-    /// The size of the full snapshot and its incrementals. The temporary files take about as much.
+    /// The size of the full snapshot and its incrementals. The temporary files take at least about as much.
     pub bytes: u64,
     /// The size of the full snapshot.
     pub full_bytes: u64,
@@ -150,10 +150,22 @@ impl Reader<'_> {
         is_wanted: &dyn Fn(&[u8]) -> bool,
         progress: &mut dyn FnMut(Progress<'_>),
     ) -> Result<Download, ArchiveError> {
+        self.check_space(plan.full_bytes)?;
+        self.download_rest(catalog, plan, None, is_wanted, progress)
+    }
+
+    /// Like `download_planned`, for a caller who may have downloaded and checked a full snapshot already.
+    pub(super) fn download_rest(
+        &self,
+        catalog: &Catalog,
+        plan: &RestorePlan,
+        at_hand: Option<(ObjectName, SnapshotFile)>,
+        is_wanted: &dyn Fn(&[u8]) -> bool,
+        progress: &mut dyn FnMut(Progress<'_>),
+    ) -> Result<Download, ArchiveError> {
         let choice = &plan.choice;
         let route = choice.route(catalog, &plan.timeline)?;
-        self.check_space(plan.full_bytes)?;
-        let (mut joining, skipped_error) = self.first_intact_full_snapshot(&route, is_wanted, progress)?;
+        let (mut joining, skipped_error) = self.first_intact_full_snapshot(&route, at_hand, is_wanted, progress)?;
 
         let mut corruption = self.join_incrementals(&mut joining, &route, progress)?;
         if corruption.is_some() && joining.chain.end < route.span.first {
@@ -191,6 +203,7 @@ impl Reader<'_> {
     fn first_intact_full_snapshot<'a>(
         &self,
         route: &Route<'_>,
+        mut at_hand: Option<(ObjectName, SnapshotFile)>,
         is_wanted: &'a dyn Fn(&[u8]) -> bool,
         progress: &mut dyn FnMut(Progress<'_>),
     ) -> Result<(Joining<'a>, Option<ArchiveError>), ArchiveError> {
@@ -198,7 +211,11 @@ impl Reader<'_> {
         let mut first_error = None;
         for full_snapshot in &route.full_snapshots {
             progress(Progress::Begins { full: &full_snapshot.name, bytes: route.bytes_from(full_snapshot) });
-            match self.full_snapshot(&full_snapshot.name, progress) {
+            let downloaded = match at_hand.take().filter(|(name, _)| *name == full_snapshot.name) {
+                Some((_, snapshot)) => Ok(snapshot),
+                None => self.full_snapshot(&full_snapshot.name, progress),
+            };
+            match downloaded {
                 Ok(snapshot) => {
                     let chain = Chain::of_full_snapshot(&full_snapshot.name, &snapshot);
                     let spool = PackedWriter::new(self.temporary_file()?);

@@ -1,12 +1,12 @@
-//! A temporary file that is compressed in blocks, so that a restore needs about as much space as it downloads.
+//! A temporary file that is compressed in blocks, so that a restore needs little more space than it downloads.
+//!
+//! A restore reads the file three times. So the blocks are in LZ4, which is several times as fast as the backup's gzip.
 
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex, PoisonError};
-
-use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
 
 const BLOCK_BYTES: usize = 128 << 10;
 /// A snapshot is read along a tree, so its upper pages and a few leaves are in use at once.
@@ -18,16 +18,15 @@ const PACKED_BYTES_MAX: usize = 2 * BLOCK_BYTES;
 pub(super) struct PackedWriter {
     packed: PackedFile,
     block: Vec<u8>,
-    compressor: Compress,
     output: Vec<u8>,
 }
 
-/// Memory: 4 MiB, and 8 bytes for each block.
+/// Memory: 4 MiB, and 16 bytes for each block.
 #[derive(Debug)]
 pub(super) struct PackedFile {
     file: File,
-    /// Where each block ends in `file`.
-    ends: Vec<u64>,
+    /// Where each block ends in `file`, and the CRC-32 of its bytes there.
+    ends: Vec<(u64, u32)>,
     len: u64,
     /// The most recently used first.
     cache: Mutex<VecDeque<(usize, Arc<Vec<u8>>)>>,
@@ -38,8 +37,7 @@ impl PackedWriter {
         PackedWriter {
             packed: PackedFile { file, ends: Vec::new(), len: 0, cache: Mutex::default() },
             block: Vec::with_capacity(BLOCK_BYTES),
-            compressor: Compress::new(Compression::fast(), true),
-            output: Vec::with_capacity(PACKED_BYTES_MAX),
+            output: vec![0; PACKED_BYTES_MAX],
         }
     }
 
@@ -53,14 +51,13 @@ impl PackedWriter {
     }
 
     fn write_block(&mut self) -> io::Result<()> {
-        self.compressor.reset();
-        self.output.clear();
-        let status = self.compressor.compress_vec(&self.block, &mut self.output, FlushCompress::Finish)?;
-        assert_eq!(status, Status::StreamEnd, "the output has room for any block");
+        let len =
+            lz4_flex::block::compress_into(&self.block, &mut self.output).expect("the output has room for any block");
+        let (output, _) = self.output.split_at(len);
 
-        self.packed.file.write_all(&self.output)?;
-        let start = self.packed.ends.last().copied().unwrap_or(0);
-        self.packed.ends.push(start + self.output.len() as u64);
+        self.packed.file.write_all(output)?;
+        let start = self.packed.ends.last().map_or(0, |(end, _)| *end);
+        self.packed.ends.push((start + len as u64, crc32fast::hash(output)));
         self.block.clear();
         Ok(())
     }
@@ -95,16 +92,15 @@ impl PackedFile {
     }
 
     fn unpack(&self, nth: usize) -> io::Result<Vec<u8>> {
-        let end = *self.ends.get(nth).ok_or(io::ErrorKind::UnexpectedEof)?;
-        let start = nth.checked_sub(1).and_then(|before| self.ends.get(before)).copied().unwrap_or(0);
+        let (end, checksum) = *self.ends.get(nth).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let start = nth.checked_sub(1).and_then(|before| self.ends.get(before)).map_or(0, |(end, _)| *end);
         let mut packed = vec![0; usize::try_from(end - start).map_err(io::Error::other)?];
         self.file.read_exact_at(&mut packed, start)?;
 
-        let mut block = Vec::with_capacity(BLOCK_BYTES + 1);
-        match Decompress::new(true).decompress_vec(&packed, &mut block, FlushDecompress::Finish)? {
-            Status::StreamEnd => Ok(block),
-            _ => Err(io::Error::new(io::ErrorKind::InvalidData, "a temporary file has changed")),
+        if crc32fast::hash(&packed) != checksum {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "a temporary file has changed"));
         }
+        lz4_flex::block::decompress(&packed, BLOCK_BYTES).map_err(|error| io::Error::other(error.to_string()))
     }
 }
 
@@ -140,7 +136,7 @@ impl storage::fs::File for PackedFile {
     }
 
     fn allocated_bytes(&self) -> io::Result<u64> {
-        Ok(self.ends.last().copied().unwrap_or(0))
+        Ok(self.ends.last().map_or(0, |(end, _)| *end))
     }
 }
 
@@ -150,6 +146,16 @@ mod tests {
     use storage::fs::File;
 
     use super::*;
+
+    #[test]
+    fn a_changed_byte_is_noticed() {
+        let file = tempfile::tempfile().expect("a file");
+        let mut writer = PackedWriter::new(file.try_clone().expect("a second handle"));
+        writer.write_all(b"too short to be compressed").expect("it has room");
+        let packed = writer.finish().expect("it has room");
+        file.write_all_at(b"?", 10).expect("it has room");
+        assert_eq!(packed.read_at(0, &mut [0]).map_err(|error| error.kind()), Err(io::ErrorKind::InvalidData));
+    }
 
     #[test]
     fn any_range_reads_back_and_none_beyond_the_end() {
