@@ -109,20 +109,21 @@ impl<T: Copy + Ord> RangeTree<T> {
 
     /// Calls `visit` with the items of every range that contains `key`.
     pub(super) fn stab<'a>(&'a self, key: &[u8], visit: &mut dyn FnMut(&'a WatcherSet<T>)) {
-        let mut stack: Vec<usize> = self.root.into_iter().collect();
-        while let Some(index) = stack.pop() {
-            let node = &self.nodes[index];
-            let below_end = |end: &Option<Bytes>| end.as_ref().is_none_or(|end| key < end.as_ref());
-            if !below_end(&node.max_end) {
-                continue;
-            }
-            stack.extend(node.left);
+        self.stab_below(self.root, key, visit);
+    }
+
+    fn stab_below<'a>(&'a self, mut at: Option<usize>, key: &[u8], visit: &mut dyn FnMut(&'a WatcherSet<T>)) {
+        let below_end = |end: &Option<Bytes>| end.as_ref().is_none_or(|end| key < end.as_ref());
+        while let Some(node) = at.map(|index| &self.nodes[index])
+            && below_end(&node.max_end)
+        {
             if node.start.as_ref() <= key {
-                stack.extend(node.right);
                 if below_end(&node.end) {
                     visit(&node.items);
                 }
+                self.stab_below(node.right, key, visit);
             }
+            at = node.left;
         }
     }
 

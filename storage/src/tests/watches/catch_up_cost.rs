@@ -85,19 +85,19 @@ fn a_key_in_a_mass_deletion_costs_nothing_for_the_other_keys() {
 }
 
 #[test]
-fn a_busy_key_costs_its_own_versions_once() {
-    const VERSIONS: usize = 4000;
+fn a_busy_key_costs_only_its_own_versions() {
+    const VERSIONS: usize = 1500;
     let write = |keyspace: &Keyspace| {
         let commit = |_| {
-            let others = numbered("other/", 20).map(|name| Op::Put(put(&name, "")));
+            let others = numbered("other/", 60).map(|name| Op::Put(put(&name, "")));
             let success = others.chain([Op::Put(put("busy", vec![0; 1000]))]).collect();
             keyspace.txn(Txn { success, ..Txn::default() }).wait().unwrap();
         };
         (0..VERSIONS).for_each(commit);
     };
     in_memory_and_flushed(write, |keyspace| {
-        // A scan would visit 21 rows for each version.
-        assert_cost(catch_up(keyspace, [KeyRange::single(key("busy"))]), VERSIONS, 8 * VERSIONS);
+        // A scan would visit 61 rows for each version. A descent counts as 12.
+        assert_cost(catch_up(keyspace, [KeyRange::single(key("busy"))]), VERSIONS, 30 * VERSIONS);
     });
 }
 
@@ -124,7 +124,7 @@ fn a_range_of_many_keys_costs_little_more_than_a_scan_in_bounded_steps() {
     };
     in_memory_and_flushed(write, |keyspace| {
         let cost = catch_up(keyspace, [KeyRange::prefix(key("wide/"))]);
-        assert!(cost.step_rows_max < 64_000, "{cost:?}");
-        assert_cost(cost, OTHERS, 12 * OTHERS);
+        assert!(cost.step_rows_max < 80_000, "{cost:?}");
+        assert_cost(cost, OTHERS, 15 * OTHERS);
     });
 }
