@@ -25,12 +25,14 @@
 //! | `cost.rs` | the space that its changes will take in the database file |
 //! | `cuts.rs` | splitting it for a nearly full disk |
 //! | `key_changes.rs` | the versions of one key |
+//! | `replaced.rs` | the space of the versions that its changes have replaced |
 //! | `rows.rs` | the rows of the small tables |
 
 mod bounds;
 pub(crate) mod cost;
 pub(crate) mod cuts;
 pub(crate) mod key_changes;
+pub(crate) mod replaced;
 pub(crate) mod rows;
 
 use std::collections::BTreeMap;
@@ -94,6 +96,8 @@ pub(crate) struct MemtableData {
     pub(crate) page_bytes: u64,
     /// The estimated disk space that stays reserved for the memtable's deletions until they are flushed.
     pub(crate) reserved_bytes: u64,
+    /// The space of the versions that the changes have replaced or deleted.
+    pub(crate) replaced: replaced::ReplacedVersions,
     /// The estimated bytes of the memtable's frames in the WAL, including frames that changed nothing.
     pub(crate) log_bytes: usize,
     /// The points between two frames at which the memtable can be split, oldest first. A nearly full disk takes it in
@@ -163,6 +167,12 @@ impl Memtable {
         data.keys.get(key).and_then(|versions| newest(versions, at)).cloned()
     }
 
+    /// The change that was made exactly at `at`.
+    pub(crate) fn change_at(&self, at: RevisionPair) -> Option<Arc<Change>> {
+        let changes = &self.read().changes;
+        changes.get(changes.binary_search_by_key(&at, |change| change.at).ok()?).cloned()
+    }
+
     /// The revision pairs of all versions of `key`, oldest first.
     pub(crate) fn revision_pairs_of(&self, key: &[u8]) -> Vec<RevisionPair> {
         self.read().keys.get(key).into_iter().flat_map(|changes| changes.iter()).map(|change| change.at).collect()
@@ -185,6 +195,7 @@ impl Memtable {
                 scanned.horizon = Some(key.clone());
                 break;
             }
+            visited!(1);
             if let Some(change) = newest(versions, at) {
                 scanned.found.push(Arc::clone(change));
             }

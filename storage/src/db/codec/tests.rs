@@ -135,10 +135,17 @@ fn a_delta_is_little_more_than_the_changed_bytes() {
 }
 
 #[test]
-fn the_first_bytes_of_a_compressed_value_are_its_own() {
-    for seed in (1..400).step_by(2) {
-        let (value, _, steps) = encoded(seed);
-        let first = first_bytes(&steps).unwrap_or_default();
-        assert!(value.starts_with(first) && first.is_empty() == value.is_empty(), "seed {seed}");
+fn the_first_step_tells_how_a_value_begins() {
+    for seed in 0..400 {
+        let (value, context, steps) = encoded(seed);
+        let first = match beginning(&steps) {
+            Some(Beginning::Literals(literals)) => literals,
+            Some(Beginning::Copy(distance)) => &context[context.len() - distance..][..COPY_BYTES_MIN],
+            None => {
+                assert!(value.is_empty() || context.len() >= FAR, "seed {seed}");
+                continue;
+            }
+        };
+        assert!(value.starts_with(first), "seed {seed}");
     }
 }

@@ -9,11 +9,12 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::decoding::CHAIN_MAX;
 use super::scan::ScannedRows;
-use crate::db::file::errors::InTable;
-use crate::db::schema::layout::{self, ChangeValue, Encoding, VersionAt};
+use crate::db::codec::{self, Beginning, COPY_BYTES_MIN, DICTIONARY};
+use crate::db::schema::layout::{self, ChangeValue, VersionAt};
 use crate::db::schema::row_cursor::RowCursor;
-use crate::db::{DbReader, IndexValue, Version, codec};
+use crate::db::{DbReader, IndexValue, Version};
 use crate::model::error::Error;
 use crate::model::types::RevisionPair;
 
@@ -107,22 +108,43 @@ impl DbReader {
             Ok(Some(((found, version), _))) if found == at => match version {
                 Version::Tombstone => false,
                 Version::Put { value: IndexValue::Inline(value), .. } => value.starts_with(prefix),
-                Version::Put { .. } => self.row_may_begin_with(at, prefix).unwrap_or(true),
+                Version::Put { .. } => self.rows_may_begin_with(at, prefix).unwrap_or(true),
             },
             _ => true,
         };
         changes.iter().map(|(at, _)| *at).zip(self.look_up(changes, &|_, _| true)).map(may_begin).collect()
     }
 
-    fn row_may_begin_with(&self, at: RevisionPair, prefix: &[u8]) -> Result<bool, Error> {
-        let row_key = layout::change_key(at);
-        let Some(row) = self.changes.get(row_key.as_slice()).in_table("history")? else { return Ok(true) };
-        let first_bytes = match layout::read_change_row(&row_key, row.value())?.value {
-            ChangeValue::Encoded { encoding: Encoding { next: None, .. }, chunk } => codec::first_bytes(chunk),
-            ChangeValue::Here(chunk) | ChangeValue::Cut { chunk, .. } => Some(chunk),
-            _ => None,
-        };
-        Ok(first_bytes.unwrap_or_default().iter().zip(prefix).all(|(one, other)| one == other))
+    /// The same for a value in `changes`; `None` if its first bytes cannot be told without decoding it.
+    fn rows_may_begin_with(&self, mut at: RevisionPair, mut prefix: &[u8]) -> Option<bool> {
+        let mut copied_from = None;
+        for _ in 0..=CHAIN_MAX {
+            let row_key = layout::change_key(at);
+            let row = self.changes.get(row_key.as_slice()).ok()??;
+            let value = layout::read_change_row(&row_key, row.value()).ok()?.value;
+            if copied_from.is_some() && copied_from != value.len() {
+                return None;
+            }
+
+            let first_bytes = match value {
+                ChangeValue::Encoded { encoding, chunk } => match (codec::beginning(chunk)?, encoding.next) {
+                    (Beginning::Literals(literals), _) => literals,
+                    (Beginning::Copy(distance), None) => {
+                        DICTIONARY.get(DICTIONARY.len().checked_sub(distance)?..)?.get(..COPY_BYTES_MIN)?
+                    }
+                    // A delta begins like the next version, if the distance is that version's length.
+                    (Beginning::Copy(distance), Some(next)) => {
+                        at = next;
+                        prefix = prefix.get(..COPY_BYTES_MIN)?;
+                        copied_from = Some(distance as u64);
+                        continue;
+                    }
+                },
+                plain => plain.chunk(),
+            };
+            return Some(first_bytes.iter().zip(prefix).all(|(one, other)| one == other));
+        }
+        None
     }
 
     /// The lookups of the `wanted` changes, in the given order.

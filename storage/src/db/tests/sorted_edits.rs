@@ -57,14 +57,17 @@ fn name(nth: i64) -> String {
     format!("/{}/{nth:06}", nth % 10)
 }
 
+fn with_history(db: Db) -> Db {
+    let policy = HistoryPolicy::new(Duration::from_secs(3600));
+    db.set_kept(Some(&KeptHistory::with_policy(None, policy, Revision(0)))).unwrap();
+    db.set_compression(true).unwrap();
+    db
+}
+
 /// `KEYS` keys of one lease, at the revisions from 2 on.
 fn filled(keeps_history: bool) -> Db {
     let db = new_db(&MemoryDisk::new());
-    if keeps_history {
-        let policy = HistoryPolicy::new(Duration::from_secs(3600));
-        db.set_kept(Some(&KeptHistory::with_policy(None, policy, Revision(0)))).unwrap();
-        db.set_compression(true).unwrap();
-    }
+    let db = if keeps_history { with_history(db) } else { db };
     let mut puts = memtable(1, -1, (0..KEYS).map(|nth| put(&name(nth), nth + 2, "value")).collect());
     (0..KEYS).for_each(|nth| puts.set_lease_key(LEASE, &name(nth).into(), true));
     db.flush(&puts, Garbage::Drop).unwrap();
@@ -136,4 +139,26 @@ fn a_beginning_is_found_in_every_form_of_a_value_and_ruled_out_in_most_others() 
     let expected: Vec<_> = values.iter().map(|value| value.starts_with(prefix)).collect();
     assert_eq!(reader.may_begin_with(&changes, prefix), expected);
     assert_eq!(reader.may_begin_with(&[(at(99, 0), name(2).into())], prefix), [true], "an unknown change may");
+}
+
+#[test]
+fn the_beginning_of_a_delta_is_that_of_its_own_version() {
+    let body = Rng::new(1).bytes(2000);
+    let beginnings = ["{plain}:", "{plain}:", "k8s:enc:", "k8s:enc:", "k8s:enc:", "", "{plain}:", "{plain}:"];
+    let version = |(first, version): (&&str, i64)| {
+        let value = [first.as_bytes(), &body].concat().into();
+        let kind = ChangeKind::Put { create: Revision(2), version, lease: 0, value };
+        Change { key: "key".into(), at: at(version + 1, 0), kind }
+    };
+    let puts: Vec<_> = beginnings.iter().zip(1..).map(version).collect();
+    let changes: Vec<_> = puts.iter().map(|change| (change.at, change.key.clone())).collect();
+
+    let db = with_history(new_db(&MemoryDisk::new()));
+    db.flush(&memtable(1, 9, puts), Garbage::Drop).unwrap();
+    (0..2).for_each(|_| _ = db.sweep(Revision(9), 100).unwrap());
+
+    let reader = db.reader().unwrap();
+    assert!((2..9).all(|main| reader.encoding_at(at(main, 0)).unwrap().unwrap().next.is_some()));
+    // The sixth version copies from the middle of the next, so only decoding would rule it out.
+    assert_eq!(reader.may_begin_with(&changes, b"k8s:enc:"), [false, false, true, true, true, true, false, false]);
 }

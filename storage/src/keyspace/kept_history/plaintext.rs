@@ -11,10 +11,12 @@ use bytes::Bytes;
 
 use crate::keyspace::Keyspace;
 use crate::keyspace::kept_history::history_view::{HistoryView, PastVersion};
+use crate::model::change::ChangeKind;
 use crate::model::error::Error;
 use crate::model::permit::ReadPermit;
 use crate::model::request::{Key, KeyRange};
 use crate::model::types::{Revision, RevisionPair};
+use crate::mvcc::read::Sources;
 
 /// An apiserver writes this before each value that it has encrypted.
 const ENCRYPTED: &[u8] = b"k8s:enc:";
@@ -43,7 +45,7 @@ impl PlaintextSearch {
     ) -> Result<Vec<(Revision, Bytes)>, Error> {
         let skipped = keyspace.inner.shared.published().retention.kept().map(|kept| kept.policy.skip.clone());
         let skipped = skipped.unwrap_or_default();
-        while self.step(&keyspace.server().uneven_history(), upto, &skipped, keeps_secrets)? {
+        while self.step(keyspace, upto, &skipped, keeps_secrets)? {
             permit.go_on(0)?;
         }
 
@@ -57,11 +59,12 @@ impl PlaintextSearch {
     /// Reads the next changes. Returns false if there were none.
     fn step(
         &mut self,
-        view: &HistoryView,
+        keyspace: &Keyspace,
         upto: Revision,
         skipped: &[Key],
         keeps_secrets: bool,
     ) -> Result<bool, Error> {
+        let view = keyspace.server().uneven_history();
         let oldest = RevisionPair::last_of(view.oldest_retained());
         let behind = self.reached.map_or(oldest, |reached| reached.max(oldest));
         let end = RevisionPair::last_of(upto.min(view.current()));
@@ -78,9 +81,14 @@ impl PlaintextSearch {
             }
         })?;
 
-        for (at, key) in changes {
+        let sources = keyspace.inner.shared.published().sources.clone();
+        let may_encrypt = may_encrypt(&sources, &changes);
+        for ((at, key), may_encrypt) in changes.into_iter().zip(may_encrypt) {
             let is_guarded = !keeps_secrets && is_secret(&key);
-            let exposes = match leaves_plaintext(view, &key, at, is_guarded) {
+            if !is_guarded && !may_encrypt {
+                continue;
+            }
+            let exposes = match leaves_plaintext(&view, &key, at, is_guarded) {
                 // One corrupt row must not stop all compactions. The scrub reports it.
                 Err(Error::Corrupt { .. }) => is_guarded,
                 other => other?,
@@ -92,6 +100,19 @@ impl PlaintextSearch {
         self.reached = Some(last.unwrap_or(end));
         Ok(true)
     }
+}
+
+/// For each of these changes (ascending), false if it certainly puts no encrypted value. That spares most changes the
+/// reading of whole values.
+fn may_encrypt(sources: &Sources, changes: &[(RevisionPair, Bytes)]) -> Vec<bool> {
+    let flushed = sources.db.applied().revision;
+    let (stored, recent) = changes.split_at(changes.partition_point(|(at, _)| at.main <= flushed));
+
+    let may_encrypt_recent = |(at, _): &(RevisionPair, Bytes)| {
+        let found = sources.memtables().find_map(|memtable| memtable.change_at(*at));
+        found.is_none_or(|change| matches!(&change.kind, ChangeKind::Put { value, .. } if value.starts_with(ENCRYPTED)))
+    };
+    sources.db.may_begin_with(stored, ENCRYPTED).into_iter().chain(recent.iter().map(may_encrypt_recent)).collect()
 }
 
 /// The revision below which no key of the folder has any version. An eviction does not count: it may keep the last

@@ -20,6 +20,7 @@
 
 use bytes::Bytes;
 
+use crate::memtable::replaced::VersionSpace;
 use crate::model::change::{Change, ChangeKind};
 use crate::model::error::Error;
 use crate::model::permit::ToTheEnd;
@@ -91,7 +92,7 @@ impl<'a> RequestWriter<'a> {
         // Neither step can fail. So the lease's keys never disagree with the key's newest version.
         self.reattach(&key, old.lease, lease);
         let kind = ChangeKind::Put { create: create_revision, version, lease, value };
-        self.sources.active.write().push(Change { key, at, kind });
+        self.push(Change { key, at, kind }, previous.as_ref());
 
         if put.prev_kv
             && let Some(found) = previous
@@ -130,7 +131,20 @@ impl<'a> RequestWriter<'a> {
         let at = self.next_revision_pair();
 
         self.reattach(&key, found.numbers().lease, 0);
-        self.sources.active.write().push(Change { key, at, kind: ChangeKind::Tombstone });
+        self.push(Change { key, at, kind: ChangeKind::Tombstone }, Some(found));
+    }
+
+    /// Adds a change to the active memtable, and counts the version that it replaces or deletes.
+    fn push(&self, change: Change, previous: Option<&FoundVersion>) {
+        let mut active = self.sources.active.write();
+        if let Some(previous) = previous {
+            let space = match previous {
+                FoundVersion::Memtables(previous) => VersionSpace::in_memtable(previous),
+                FoundVersion::Db(_) => VersionSpace::in_file(previous.key().len() + previous.numbers().value_len),
+            };
+            active.replaced.add(&change, space);
+        }
+        active.push(change);
     }
 
     /// Defers a range read to the caller, and returns an empty reply for it to fill. The read sees the request's
