@@ -81,3 +81,21 @@ impl Published {
         self.retention.pin(revision, now)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pin_stays_while_it_is_used_and_ends_once_it_has_stalled() {
+        let mut pins = RevisionPins::default();
+        let pin = pins.add(Revision(1), Duration::ZERO);
+        let mut stays_at = |seconds| {
+            pins.end_below(Revision(2), false, Duration::from_secs(seconds));
+            pins.lowest().is_some()
+        };
+
+        pin.record_use();
+        assert_eq!([100, 129, 130].map(&mut stays_at), [true, true, false]);
+    }
+}

@@ -30,6 +30,7 @@ mod replication;
 mod requests;
 mod space;
 mod storage_page;
+mod value_cache;
 mod watches;
 
 /// `count` seeds that follow from the seed of this run. A run with another seed gets none of them.
@@ -120,6 +121,7 @@ fn small() -> Options {
         memtable_bytes: 64 << 10,
         memtable_changes: 100,
         cache_bytes: 1 << 20,
+        caches_values: true,
         segment_bytes: 64 << 10,
         fixed_segments: false,
         queue_commands: 1000,

@@ -135,7 +135,8 @@ impl Trial {
     }
 
     fn while_running(mut self, fault: &Fault) -> Result<Outcome, String> {
-        let store = Store::start(self.role, &self.disk).map_err(|error| format!("before the fault: {error}"))?;
+        let start = if self.rng.chance(25) { Store::start_with_large_cache } else { Store::start };
+        let store = start(self.role, &self.disk).map_err(|error| format!("before the fault: {error}"))?;
         if self.rng.chance(50) {
             self.ledger.read(&store)?;
         }

@@ -62,9 +62,18 @@ impl Store {
 
     /// A member that would fetch a snapshot counts as refused.
     pub(super) fn start(role: Role, disk: &SimFs) -> Result<Store, Error> {
+        Store::start_with(role, disk, options())
+    }
+
+    /// With a cache that has space for all values.
+    pub(super) fn start_with_large_cache(role: Role, disk: &SimFs) -> Result<Store, Error> {
+        Store::start_with(role, disk, Options { cache_bytes: 4 << 20, ..options() })
+    }
+
+    fn start_with(role: Role, disk: &SimFs, options: Options) -> Result<Store, Error> {
         let (keyspace, raft) = match role {
-            Role::Single => (Keyspace::open(data_dir(), options(), environment(disk))?, None),
-            Role::Member => start_member(disk).map(|(keyspace, raft)| (keyspace, Some(raft)))?,
+            Role::Single => (Keyspace::open(data_dir(), options, environment(disk))?, None),
+            Role::Member => start_member(disk, options).map(|(keyspace, raft)| (keyspace, Some(raft)))?,
         };
 
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
@@ -117,14 +126,14 @@ impl Store {
     }
 }
 
-fn start_member(disk: &SimFs) -> Result<(Keyspace, ClusterHandle), Error> {
+fn start_member(disk: &SimFs, options: Options) -> Result<(Keyspace, ClusterHandle), Error> {
     let refusal = |reason: &str| Error::corrupt("the member", reason);
     let environment = environment(disk);
     if !MemberDirectory::exists(data_dir(), &environment)? {
         return Err(refusal("the directory is not a member's"));
     }
 
-    let mut directory = MemberDirectory::lock(data_dir(), options(), &environment)?;
+    let mut directory = MemberDirectory::lock(data_dir(), options, &environment)?;
     let (log, corrupt_file) = open_log(&mut directory, None)?;
     corrupt_file.map_or(Ok(()), Err)?;
     let store = RaftStore::open(log)?;

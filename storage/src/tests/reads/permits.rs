@@ -118,3 +118,44 @@ fn a_read_says_what_it_holds() {
     let listing = keyspace.server().list_with(&all(), &permit).unwrap();
     assert!(permit.bytes() < KEYS * 500 && listing.entries().len() == KEYS, "{} bytes", permit.bytes());
 }
+
+#[test]
+fn a_sort_with_a_limit_holds_only_its_best_keys() {
+    const KEYS: usize = 40_000;
+    const VALUE_BYTES: usize = 200;
+    let options = Options { memtable_bytes: 64 << 20, memtable_changes: 400_000, cache_bytes: 64 << 20, ..small() };
+    let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
+    // Values and revisions repeat, so ties must stay in key order. The last keys stay in the memtable.
+    let put_hundred = |first: usize| {
+        let one = |n: usize| Op::Put(put(&format!("{:05}", n * 7919 % KEYS), vec![(n % 251) as u8; VALUE_BYTES]));
+        keyspace.txn(Txn { success: (first..first + 100).map(one).collect(), ..Txn::default() }).wait().unwrap();
+    };
+    (0..KEYS).step_by(100).for_each(put_hundred);
+    keyspace.flush().unwrap();
+    put_hundred(200);
+    let in_key_order = keyspace.range(&all()).unwrap().kvs;
+
+    for target in [SortTarget::Key, SortTarget::Version, SortTarget::Create, SortTarget::Mod, SortTarget::Value] {
+        let ascending = |a: &KeyValue, b: &KeyValue| match target {
+            SortTarget::Key => a.key.cmp(&b.key),
+            SortTarget::Version => a.version.cmp(&b.version),
+            SortTarget::Create => a.create_revision.cmp(&b.create_revision),
+            SortTarget::Mod => a.mod_revision.cmp(&b.mod_revision),
+            SortTarget::Value => a.value.cmp(&b.value),
+        };
+        for order in [SortOrder::Ascend, SortOrder::Descend] {
+            let mut expected = in_key_order.clone();
+            expected.sort_by(|a, b| if order == SortOrder::Ascend { ascending(a, b) } else { ascending(b, a) });
+
+            let permit = Sparing::new(usize::MAX);
+            let request = RangeRequest { target, order, limit: 200, ..all() };
+            let reply = keyspace.server().range_with(&request, &permit).unwrap();
+            assert!(reply.kvs == expected[..200], "{target:?}, {order:?}");
+            assert_eq!((reply.count, reply.more), (KEYS as i64, true));
+
+            // All keys take 6 MB, and with their values 16 MB.
+            let bytes_max = if target == SortTarget::Value { 4 << 20 } else { 300 << 10 };
+            assert!(permit.bytes() < bytes_max, "{target:?}, {order:?}: {} bytes", permit.bytes());
+        }
+    }
+}

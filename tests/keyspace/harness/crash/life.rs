@@ -69,7 +69,9 @@ pub struct Life {
 impl Life {
     /// Opens a keyspace that must contain one of these.
     pub fn begin(disk: &SimFs, clock: &Arc<HandClock>, allowed: &[Arc<World>], seed: u64) -> Result<Life, Wrong> {
-        let keyspace = open(disk, clock, seed, options())?;
+        // The usual cache is full after a few values.
+        let options = if seed.is_multiple_of(3) { Options { cache_bytes: 4 << 20, ..options() } } else { options() };
+        let keyspace = open(disk, clock, seed, options)?;
         keyspace.hooks().rest();
         let world = World::find(allowed, &keyspace)?;
         let mut life = Life {
