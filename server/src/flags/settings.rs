@@ -214,6 +214,8 @@ fn endpoints(matches: &ArgMatches, obstacles: &mut Obstacles) -> Vec<Endpoint> {
 fn storage_options(matches: &ArgMatches, mut options: storage::Options, obstacles: &mut Obstacles) -> storage::Options {
     let own = |name: &str| matches.get_one::<u64>(name).copied();
     let mut size = |name: &str| obstacles.record(narrow::<usize>(name, own(name)?));
+    // Clients list once and then watch, so the pages need the memory more.
+    options.caches_values = false;
     if let Some(bytes) = size("cache-bytes") {
         options.cache_bytes = bytes;
     }

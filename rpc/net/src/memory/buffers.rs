@@ -35,8 +35,6 @@ fn grown(options: Options, memory_bytes: usize, free_bytes: u64) -> Options {
     let share = memory_bytes / SMALL_SHARE;
     Options {
         cache_bytes: share.min(options.cache_bytes),
-        // Clients list once and then watch, and the index needs the memory more.
-        caches_values: false,
         memtable_bytes: share.min(options.memtable_bytes * by_memory.min(by_volume).clamp(1, RECENT_UNITS_MAX)),
         queue_bytes: share.min(options.queue_bytes),
         ..options

@@ -203,6 +203,7 @@ fn open_temporary<E: From<storage::Error>>(
     let mut options = Options::for_directory(environment.fs.as_ref(), &dir);
     options.ballast_bytes = 0;
     options.quota_bytes = None;
+    options.caches_values = false;
     fill(&dir, &options, &environment)?;
 
     // The directory is removed once its files are open, so it does not outlive a command that is interrupted later.
