@@ -1,29 +1,32 @@
 //! Gives the library, plain redb and fjall the same work, and prints a table: `cargo bench -p engines --features fjall`.
 
+mod data;
 #[cfg(feature = "fjall")]
 mod on_fjall;
 mod on_redb;
 mod on_sternpost;
+mod puts;
+mod reads;
 
+use std::collections::HashSet;
+use std::hint::black_box;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+
+use data::{DataSet, KeyShape, Pod, Values};
+use reads::{Stored, Timing};
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 type Pair = (Vec<u8>, Vec<u8>);
-type Open = fn(&Path) -> Result<Box<dyn Engine>, Failure>;
+/// Opens a store with a cache of so many bytes.
+type Open = fn(&Path, usize) -> Result<Box<dyn Engine>, Failure>;
+/// Receives a key and its value.
+type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), Failure>;
 
-const KEYS: u64 = 100_000;
-const VALUE_BYTES: usize = 256;
-/// The library's default, for all engines.
-const CACHE_BYTES: usize = 64 << 20;
+const USAGE: &str = "the arguments are --values=BYTES|pods,... --keys=N --key-shape=paths|hashes|long|numbers \
+                     --cache-mib=N --rounds=N --no-puts --also-uncached";
 const FILL_BATCH: usize = 1000;
-const WRITERS: usize = 32;
-/// Odd, so that there is a median.
-const ROUNDS: usize = 3;
-/// Of one kind of work, after a fifth of that to warm up.
-const MEASURED: Duration = Duration::from_secs(1);
+/// The size of the values whose puts are timed.
+const PUT_BYTES: usize = 256;
 
 const ENGINES: &[(&str, Open)] = &[
     ("Sternpost", on_sternpost::open),
@@ -40,124 +43,170 @@ trait Engine: Sync {
     fn flush(&self) -> Result<(), Failure>;
     /// Returns after an fsync has made the pair durable.
     fn put(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), Failure>;
-    /// Reads the newest value, and answers its length.
-    fn get(&self, key: &[u8]) -> Result<Option<usize>, Failure>;
-    /// Reads all pairs in order, and answers the length of all values.
-    fn scan(&self) -> Result<usize, Failure>;
+    /// Reads the newest value of a key that must exist.
+    fn get(&self, key: &[u8], visit: Visit<'_>) -> Result<(), Failure>;
+    /// Reads all pairs in order.
+    fn scan(&self, visit: Visit<'_>) -> Result<(), Failure>;
+
+    /// Reads and decodes a pod.
+    fn get_pod(&self, key: &[u8]) -> Result<(), Failure> {
+        self.get(key, &mut |_, value| decode_pod(value))
+    }
+
+    /// Reads and decodes all pods, and answers their number.
+    fn list_pods(&self) -> Result<usize, Failure> {
+        let mut pods = 0;
+        self.scan(&mut |_, value| decode_pod(value).map(|()| pods += 1))?;
+        Ok(pods)
+    }
 }
 
-/// A line of the table.
-struct Work {
+struct Settings {
+    engines: Vec<(&'static str, Open)>,
+    values: Vec<Values>,
+    keys: Option<u64>,
+    shape: KeyShape,
+    cache_bytes: usize,
+    rounds: usize,
+    times_puts: bool,
+}
+
+/// A kind of work, with the figures of all rounds for each engine.
+struct Row {
     heading: &'static str,
-    threads: usize,
-    /// Makes the call with this number, and answers how many keys it concerned.
-    call: fn(&dyn Engine, u64) -> Result<u64, Failure>,
+    figures: Vec<Vec<f64>>,
 }
-
-/// Reads come first, so that they find no key in a write buffer.
-const WORK: [Work; 4] = [
-    Work { heading: "gets/s, one thread", threads: 1, call: get },
-    Work { heading: "keys/s of a scan", threads: 1, call: scan },
-    Work { heading: "durable puts/s, one thread", threads: 1, call: put },
-    Work { heading: "durable puts/s, 32 threads", threads: WRITERS, call: put },
-];
 
 fn main() -> Result<(), Failure> {
-    // Nothing is deleted between rounds: that would slow the next engine's fsyncs.
-    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-    let mut columns: Vec<[Vec<f64>; WORK.len()]> = vec![Default::default(); ENGINES.len()];
-    for round in 0..ROUNDS {
-        for ((name, open), column) in ENGINES.iter().zip(&mut columns) {
-            eprintln!("round {} of {ROUNDS}: {name}", round + 1);
-            let engine = open(&directory.path().join(format!("{name}-{round}")))?;
-            fill(&*engine)?;
-            for (work, rates) in WORK.iter().zip(column) {
-                rates.push(measure(&*engine, work).map_err(|failure| format!("{name}, {}: {failure}", work.heading))?);
-            }
-        }
-    }
+    let settings = Settings::parse().map_err(|failure| format!("{failure}; {USAGE}"))?;
 
-    let names = Vec::from_iter(ENGINES.iter().map(|(name, _)| *name));
-    println!("| work | {} |\n|---|{}", names.join(" | "), "--:|".repeat(names.len()));
-    for (line, work) in WORK.iter().enumerate() {
-        let cells =
-            Vec::from_iter(columns.iter_mut().filter_map(|column| column.get_mut(line)).map(|rates| summary(rates)));
-        println!("| {} | {} |", work.heading, cells.join(" | "));
+    // Nothing is deleted before the end: that would slow the next engine's fsyncs.
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+    let mut columns = Vec::new();
+    for values in settings.values.iter().copied() {
+        let keys = settings.keys.unwrap_or(if values == Values::Pods { 5000 } else { 100_000 });
+        let data = DataSet { keys, shape: settings.shape, values };
+        let folder = directory.path().join(columns.len().to_string());
+        std::fs::create_dir(&folder)?;
+
+        eprintln!("{keys} keys, {}", data.name());
+        columns.push((data.name(), measure(&folder, data, &settings)?));
     }
+    print_table(&settings, &columns);
     Ok(())
 }
 
-fn fill(engine: &dyn Engine) -> Result<(), Failure> {
-    let pairs = Vec::from_iter((0..KEYS).map(|turn| (key(turn), value(turn))));
-    for batch in pairs.chunks(FILL_BATCH) {
-        engine.load(batch)?;
-    }
-    engine.flush()
-}
+/// A column for each data set. A cell has the median of each engine.
+fn print_table(settings: &Settings, columns: &[(String, Vec<Row>)]) {
+    let engines = Vec::from_iter(settings.engines.iter().map(|(name, _)| *name)).join(" / ");
+    let names = Vec::from_iter(columns.iter().map(|(name, _)| name.as_str())).join(" | ");
+    println!("| ns for each key: {engines} | {names} |\n|---|{}", "--:|".repeat(columns.len()));
 
-/// Keys per second, after a warm-up.
-fn measure(engine: &dyn Engine, work: &Work) -> Result<f64, Failure> {
-    let turns = AtomicU64::new(0);
-    let run = |time: Duration| {
-        let began = Instant::now();
-        let call_until_end = || {
-            let mut keys = 0;
-            while began.elapsed() < time {
-                keys += (work.call)(engine, turns.fetch_add(1, Ordering::Relaxed))?;
-            }
-            Ok::<u64, Failure>(keys)
+    let mut printed = HashSet::new();
+    for heading in columns.iter().flat_map(|(_, rows)| rows).map(|row| row.heading) {
+        let cell = |(_, rows): &(String, Vec<Row>)| {
+            let figures = rows.iter().filter(|row| row.heading == heading).flat_map(|row| &row.figures);
+            Vec::from_iter(figures.cloned().map(median)).join(" / ")
         };
-        let keys: Result<u64, Failure> = thread::scope(|scope| {
-            let threads = Vec::from_iter((0..work.threads).map(|_| scope.spawn(call_until_end)));
-            threads.into_iter().map(|thread| thread.join().map_err(|_| "a thread panicked")?).sum()
-        });
-        keys.map(|keys| keys as f64 / began.elapsed().as_secs_f64())
-    };
-
-    run(MEASURED / 5)?;
-    run(MEASURED)
-}
-
-fn get(engine: &dyn Engine, turn: u64) -> Result<u64, Failure> {
-    match engine.get(&key(mix(turn)))? {
-        Some(VALUE_BYTES) => Ok(1),
-        other => Err(format!("a get found {other:?} of {VALUE_BYTES} bytes").into()),
+        if printed.insert(heading) {
+            println!("| {heading} | {} |", Vec::from_iter(columns.iter().map(cell)).join(" | "));
+        }
     }
 }
 
-fn scan(engine: &dyn Engine, _turn: u64) -> Result<u64, Failure> {
-    let found = u64::try_from(engine.scan()? / VALUE_BYTES)?;
-    if found != KEYS {
-        return Err(format!("a scan found {found} of {KEYS} values").into());
+/// Fills each engine once. The engines take turns in each round, so that a busy machine slows them alike.
+fn measure(folder: &Path, data: DataSet, settings: &Settings) -> Result<Vec<Row>, Failure> {
+    let cache_bytes = settings.cache_bytes;
+    let path = |number: usize| folder.join(number.to_string());
+    let pairs = data.pairs()?;
+    let bytes = pairs.iter().map(|(key, value)| key.len() + value.len()).sum();
+    for (number, (_, open)) in settings.engines.iter().enumerate() {
+        let engine = open(&path(number), cache_bytes)?;
+        pairs.chunks(FILL_BATCH).try_for_each(|batch| engine.load(batch))?;
+        engine.flush()?;
     }
-    Ok(found)
+    drop(pairs);
+
+    let mut rows = Vec::new();
+    let turns = || (0..settings.rounds).flat_map(|_| settings.engines.iter().enumerate());
+    for (number, (_, open)) in turns() {
+        let stored = Stored { data, bytes, cache_bytes, open: &|cache_bytes| open(&path(number), cache_bytes) };
+        record(&mut rows, number, stored.time_reads()?);
+        record(&mut rows, number, stored.time_reads_beyond_the_cache()?);
+    }
+
+    // Puts come last, so that no read finds a key in a write buffer.
+    if settings.times_puts && data.values == Values::Random(PUT_BYTES) {
+        for (number, (_, open)) in turns() {
+            record(&mut rows, number, puts::time_puts(&*open(&path(number), cache_bytes)?, data)?);
+        }
+    }
+    Ok(rows)
 }
 
-fn put(engine: &dyn Engine, turn: u64) -> Result<u64, Failure> {
-    engine.put(key(mix(turn)), value(KEYS + turn))?;
-    Ok(1)
+fn record(rows: &mut Vec<Row>, engine: usize, timings: Vec<Timing>) {
+    for (heading, figure) in timings {
+        if rows.iter().all(|row| row.heading != heading) {
+            rows.push(Row { heading, figures: Vec::new() });
+        }
+        let row = rows.iter_mut().find(|row| row.heading == heading).expect("it was added");
+        match row.figures.get_mut(engine) {
+            Some(figures) => figures.push(figure),
+            None => row.figures.push(vec![figure]),
+        }
+    }
 }
 
-/// `KEYS` turns in a row give each key once, and no neighbours: the prime does not divide `KEYS`.
-fn key(turn: u64) -> Vec<u8> {
-    format!("/registry/bench/{:010}", turn % KEYS * 7919 % KEYS).into_bytes()
+/// With a comma between the thousands.
+fn median(mut figures: Vec<f64>) -> String {
+    figures.sort_by(f64::total_cmp);
+    let mut digits = format!("{:.0}", figures.get(figures.len() / 2).copied().unwrap_or(f64::NAN));
+    for position in (1..digits.len().saturating_sub(2)).rev().step_by(3) {
+        digits.insert(position, ',');
+    }
+    digits
 }
 
-/// Bytes that do not compress.
-fn value(turn: u64) -> Vec<u8> {
-    (mix(turn)..).flat_map(|word| mix(word).to_le_bytes()).take(VALUE_BYTES).collect()
+fn decode_pod(value: &[u8]) -> Result<(), Failure> {
+    black_box(serde_json::from_slice::<Pod>(value)?.containers.len());
+    Ok(())
 }
 
-/// A number that looks random.
-fn mix(number: u64) -> u64 {
-    let mixed = (number ^ (number >> 31)).wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let mixed = (mixed ^ (mixed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed ^ (mixed >> 32)
-}
+impl Settings {
+    fn parse() -> Result<Settings, Failure> {
+        let mut settings = Settings {
+            engines: ENGINES.to_vec(),
+            values: vec![Values::Random(32), Values::Random(PUT_BYTES), Values::Pods],
+            keys: None,
+            shape: KeyShape::Paths,
+            // The library's default, for all engines.
+            cache_bytes: 64 << 20,
+            rounds: 3,
+            times_puts: true,
+        };
+        let values = |text: &str| if text == "pods" { Ok(Values::Pods) } else { text.parse().map(Values::Random) };
 
-/// The median, and the lowest and the highest round.
-fn summary(rates: &mut [f64]) -> String {
-    rates.sort_by(f64::total_cmp);
-    let [least, median, most] = [0, ROUNDS / 2, ROUNDS - 1].map(|index| rates.get(index).copied().unwrap_or(f64::NAN));
-    format!("{median:.0} [{least:.0}–{most:.0}]")
+        for argument in std::env::args().skip(1) {
+            match argument.split_once('=').unwrap_or((&argument, "")) {
+                ("--values", list) => settings.values = list.split(',').map(values).collect::<Result<_, _>>()?,
+                ("--keys", keys) => settings.keys = Some(keys.parse::<std::num::NonZeroU64>()?.get()),
+                ("--key-shape", "paths") => settings.shape = KeyShape::Paths,
+                ("--key-shape", "hashes") => settings.shape = KeyShape::Hashes,
+                ("--key-shape", "long") => settings.shape = KeyShape::Long,
+                ("--key-shape", "numbers") => settings.shape = KeyShape::Numbers,
+                ("--cache-mib", size) => settings.cache_bytes = size.parse::<usize>()? << 20,
+                ("--rounds", rounds) => settings.rounds = rounds.parse()?,
+                ("--no-puts", "") => settings.times_puts = false,
+                ("--also-uncached", "") => {
+                    settings
+                        .engines
+                        .push(("Sternpost without its value cache", on_sternpost::open_without_value_cache));
+                }
+                // Cargo adds it.
+                ("--bench", "") => {}
+                _ => return Err(format!("unknown argument {argument:?}").into()),
+            }
+        }
+        Ok(settings)
+    }
 }

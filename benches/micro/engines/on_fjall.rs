@@ -4,15 +4,15 @@ use std::path::Path;
 
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 
-use crate::{CACHE_BYTES, Engine, Failure, Pair};
+use crate::{Engine, Failure, Pair, Visit};
 
 struct Fjall {
     pairs: Keyspace,
     database: Database,
 }
 
-pub(crate) fn open(directory: &Path) -> Result<Box<dyn Engine>, Failure> {
-    let database = Database::builder(directory).cache_size(CACHE_BYTES.try_into()?).open()?;
+pub(crate) fn open(directory: &Path, cache_bytes: usize) -> Result<Box<dyn Engine>, Failure> {
+    let database = Database::builder(directory).cache_size(cache_bytes.try_into()?).open()?;
     let pairs = database.keyspace("pairs", KeyspaceCreateOptions::default)?;
     Ok(Box::new(Fjall { pairs, database }))
 }
@@ -36,11 +36,14 @@ impl Engine for Fjall {
         Ok(self.database.persist(PersistMode::SyncData)?)
     }
 
-    fn get(&self, key: &[u8]) -> Result<Option<usize>, Failure> {
-        Ok(self.pairs.get(key)?.map(|found| found.len()))
+    fn get(&self, key: &[u8], visit: Visit<'_>) -> Result<(), Failure> {
+        visit(key, &self.pairs.get(key)?.ok_or("a key is missing")?)
     }
 
-    fn scan(&self) -> Result<usize, Failure> {
-        self.pairs.iter().map(|found| Ok(found.into_inner()?.1.len())).sum()
+    fn scan(&self, visit: Visit<'_>) -> Result<(), Failure> {
+        self.pairs.iter().try_for_each(|found| {
+            let (key, value) = found.into_inner()?;
+            visit(&key, &value)
+        })
     }
 }

@@ -4,12 +4,12 @@ use std::path::Path;
 
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 
-use crate::{CACHE_BYTES, Engine, Failure, Pair};
+use crate::{Engine, Failure, Pair, Visit};
 
 const TABLE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("pairs");
 
-pub(crate) fn open(file: &Path) -> Result<Box<dyn Engine>, Failure> {
-    Ok(Box::new(Database::builder().set_cache_size(CACHE_BYTES).create(file)?))
+pub(crate) fn open(file: &Path, cache_bytes: usize) -> Result<Box<dyn Engine>, Failure> {
+    Ok(Box::new(Database::builder().set_cache_size(cache_bytes).create(file)?))
 }
 
 impl Engine for Database {
@@ -33,13 +33,16 @@ impl Engine for Database {
         self.load(&[(key, value)])
     }
 
-    fn get(&self, key: &[u8]) -> Result<Option<usize>, Failure> {
+    fn get(&self, key: &[u8], visit: Visit<'_>) -> Result<(), Failure> {
         let table = self.begin_read()?.open_table(TABLE)?;
-        Ok(table.get(key)?.map(|found| found.value().len()))
+        visit(key, table.get(key)?.ok_or("a key is missing")?.value())
     }
 
-    fn scan(&self) -> Result<usize, Failure> {
+    fn scan(&self, visit: Visit<'_>) -> Result<(), Failure> {
         let table = self.begin_read()?.open_table(TABLE)?;
-        table.iter()?.map(|found| Ok(found?.1.value().len())).sum()
+        table.iter()?.try_for_each(|found| {
+            let (key, value) = found?;
+            visit(key.value(), value.value())
+        })
     }
 }
