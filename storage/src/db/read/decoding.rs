@@ -7,8 +7,7 @@ use redb::ReadableTable;
 
 use super::value_chunks::PinnedValue;
 use crate::db::file::errors::InTable;
-use crate::db::schema::layout::{self, ChangeValue, Encoding, Quoted};
-use crate::db::schema::tables::TableId;
+use crate::db::schema::layout::{self, ChangeRow, ChangeValue, Encoding, Quoted};
 use crate::db::{DbReader, codec};
 use crate::model::error::Error;
 use crate::model::history::OldestRetained;
@@ -90,15 +89,16 @@ impl DbReader {
         let compacted = self.applied().compacted;
         let oldest_by_key =
             self.kept().map_or(OldestRetained::even(compacted), |kept| kept.oldest_retained_by_key(compacted));
-        self.each_row(TableId::Changes, |key, row| {
-            let Some(encoding) = layout::encoding(key, row) else { return Ok(()) };
+        let mut reader = self.files.caching_reader();
+        let mut rows = self.changes.lower_bound(Bound::<&[u8]>::Unbounded).in_table("history")?;
+        while let Some(version) = PinnedValue::next(&mut rows, |_| true)? {
+            let ChangeRow { key, value: ChangeValue::Encoded { encoding, .. } } = version.row()? else { continue };
             // Below the oldest retained revision of a key, versions go in any order.
-            let oldest_retained = oldest_by_key.of(layout::checked_change_row(row)?.key);
-            if encoding.next.is_some_and(|next| next.main <= oldest_retained) {
-                return Ok(());
+            if encoding.next.is_none_or(|next| next.main > oldest_by_key.of(key)) {
+                self.fetched(version, &mut reader)?;
             }
-            self.value(layout::read_change_key(key)?).map(drop)
-        })
+        }
+        Ok(())
     }
 }
 

@@ -109,7 +109,7 @@ impl DbReader {
         end: Option<&[u8]>,
         at: RevisionPair,
         tombstones: Tombstones,
-        visit: &mut dyn FnMut(Bytes, RevisionPair, Version) -> bool,
+        visit: &mut impl FnMut(Bytes, RevisionPair, Version) -> bool,
     ) -> Result<(), Error> {
         if end.is_some_and(|end| end <= start) {
             return Ok(());
@@ -186,14 +186,14 @@ fn owned((at, version): (RevisionPair, Indexed<'_>)) -> VersionAt {
 ///
 /// A key pins its whole block. So the blocks begin small, and double up to `BLOCK_BYTES_MAX`.
 #[derive(Default)]
-struct ScanBuffer {
+pub(super) struct ScanBuffer {
     spare: BytesMut,
     copied_bytes: usize,
 }
 
 impl ScanBuffer {
     #[inline]
-    fn copy(&mut self, bytes: &[u8]) -> Bytes {
+    pub(super) fn copy(&mut self, bytes: &[u8]) -> Bytes {
         self.copied_bytes += bytes.len();
         if bytes.len() > self.spare.capacity() {
             // A long key would leave much of a block unused.
@@ -219,7 +219,8 @@ struct CurrentKey {
 impl CurrentKey {
     /// Resets the state when a new key begins.
     fn enter(&mut self, prefix: &[u8]) {
-        if self.prefix != prefix {
+        // The scan has skipped all rows of a visited key.
+        if self.is_visited || self.prefix != prefix {
             self.prefix.clear();
             self.prefix.extend_from_slice(prefix);
             self.rows_skipped = 0;

@@ -131,10 +131,16 @@ impl CachedRead<'_> {
     /// Puts the cached values into `kvs`, and removes them from `wanted`.
     pub(super) fn fill(self, kvs: &mut [KeyValue], wanted: &mut Vec<WantedValue>) {
         let entries = self.cache.read();
-        wanted.retain(|(position, at)| {
-            let Some(kv) = kvs.get_mut(*position) else { return true };
-            let entry = entries.by_key.get(&self.cache.hash(&kv.key));
-            let Some(entry) = entry.filter(|entry| entry.at == *at) else { return true };
+
+        // All lookups come first: their cache misses overlap only while no reference count is changed between them.
+        let look_up = |(position, at): &WantedValue| {
+            let entry = entries.by_key.get(&self.cache.hash(&kvs.get(*position)?.key))?;
+            (entry.at == *at).then_some(entry)
+        };
+        let mut found = Vec::from_iter(wanted.iter().map(look_up)).into_iter();
+
+        wanted.retain(|(position, _)| {
+            let (Some(Some(entry)), Some(kv)) = (found.next(), kvs.get_mut(*position)) else { return true };
 
             // A needless store would take the entry out of the other cores' caches.
             if !entry.was_read.load(Relaxed) {

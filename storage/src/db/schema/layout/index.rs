@@ -163,6 +163,7 @@ pub(crate) fn read_indexed(payload: &[u8]) -> Result<Indexed<'_>, Error> {
     read_single(reader.u8()?, &mut reader)
 }
 
+#[inline]
 fn read_single<'a>(kind: u8, reader: &mut Fields<'a>) -> Result<Indexed<'a>, Error> {
     let version = if kind == TOMBSTONE {
         Indexed::Tombstone
@@ -263,6 +264,7 @@ pub(crate) fn ends_in_put(row: &[u8]) -> bool {
 }
 
 /// Verifies the checksum of an index row and returns its versions, newest first.
+#[inline]
 pub(crate) fn read_index_row<'a>(key: &[u8], row: &'a [u8]) -> Result<Versions<'a>, Error> {
     let mut reader = unseal("index", key, row)?;
     let (_, oldest) = split_index_key(key)?;
@@ -297,6 +299,7 @@ enum RunState {
 
 impl<'a> Versions<'a> {
     /// The newest version at or below `at`, which must not be below the row's oldest version.
+    #[inline]
     pub(crate) fn newest(&mut self, at: RevisionPair) -> Result<(RevisionPair, Indexed<'a>), Error> {
         self.find(|version| version.as_ref().map_or(true, |(written_at, _)| *written_at <= at)).unwrap_or_else(|| {
             Err(Error::corrupt("index", format!("a row has no version at or below {}, change {}", at.main, at.sub)))
@@ -362,6 +365,7 @@ impl<'a> Versions<'a> {
 impl<'a> Iterator for Versions<'a> {
     type Item = Result<(RevisionPair, Indexed<'a>), Error>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         match std::mem::replace(&mut self.state, RunState::Over) {
             RunState::Over => None,

@@ -305,6 +305,7 @@ fn sealed(key: &[u8], len: usize, fill: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 }
 
 /// Verifies a row's checksum and returns its payload.
+#[inline]
 pub(crate) fn unseal<'a>(table: &'static str, key: &[u8], row: &'a [u8]) -> Result<Fields<'a>, Error> {
     match row.split_first_chunk::<4>() {
         Some((head, payload)) if u32::from_be_bytes(*head) == checksum(key, payload) => Ok(Fields::new(table, payload)),
@@ -339,6 +340,7 @@ pub(crate) fn stored_checksum(row: &[u8]) -> u64 {
 }
 
 /// Covers the key too, so that an intact payload under a corrupt key is detected.
+#[inline]
 fn checksum(key: &[u8], payload: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(key);
