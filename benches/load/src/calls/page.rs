@@ -99,7 +99,7 @@ pub(super) fn render(runs: &[SuiteRun]) -> String {
     }
 
     for (heading, text) in [
-        ("Where etcd is ahead", etcd_ahead(&lines, &columns(runs))),
+        ("Where etcd takes less CPU time", etcd_ahead(&lines, &columns(runs))),
         ("Failed rows", failures(&lines)),
         ("A single server", tables(&lines, runs, false)),
         ("Through a follower", tables(&lines, runs, true)),
