@@ -86,9 +86,11 @@ impl KeptHistorySize {
     /// changed.
     fn drop_outdated(&mut self, before: &CountBasis, after: &CountBasis) {
         let (Some(old), Some(kept)) = (&before.kept, &after.kept) else { return self.stretches.clear() };
-        let setting = |Compression { is_on, backlog_from, backlog_end, .. }| (is_on, backlog_from, backlog_end);
         let [was, is] = [before, after].map(|basis| basis.meta.compression);
-        if setting(was) != setting(is) || old.policy != kept.policy || old.clusters != kept.clusters {
+        // The first defragmentation of any store works off a backlog, which mostly has no value to recode.
+        let backlog = |Compression { backlog_from, backlog_end, .. }| (backlog_from, backlog_end);
+        let is_recoded = backlog(was) != backlog(is) && was.bytes != is.bytes;
+        if was.is_on != is.is_on || is_recoded || old.policy != kept.policy || old.clusters != kept.clusters {
             return self.stretches.clear();
         }
 

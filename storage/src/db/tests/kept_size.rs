@@ -203,3 +203,13 @@ mod slow {
         assert_eq!((db.check_kept_size(), db.kept_size().bytes().total()), (2, walked(&db, 33_000)));
     }
 }
+
+#[test]
+fn a_backlog_without_a_value_to_recode_leaves_the_count() {
+    let db = swept(&disk(), true, 60, 300, 8);
+    let bytes = counted(&db, 60);
+    assert!(bytes > 0 && db.meta().compression.has_backlog());
+    db.recode(&db.plan_recode().unwrap()).unwrap();
+    assert!(!db.meta().compression.has_backlog());
+    assert_eq!(db.kept_size().bytes().total(), bytes);
+}
