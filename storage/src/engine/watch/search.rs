@@ -92,7 +92,7 @@ impl<'a> ChangeSearch<'a> {
                 }
             });
             if choice == Choice::Skip {
-                self.skipped_rows += (change.weight / ROW_BYTES).min(PAGE_ROWS);
+                self.skipped_rows += (change.weight / ROW_BYTES).clamp(1, PAGE_ROWS);
             } else {
                 bytes += change.weight;
             }
