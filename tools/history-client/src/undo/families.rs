@@ -92,6 +92,7 @@ pub(super) fn sort(registry: &KubeRegistry, actions: &mut [KeyAction]) {
             (false, _) => BranchRank::NoData,
         };
         let created = action.revives.filter(|_| action.facts.is_opaque).unwrap_or(0);
+        action.position = nth;
         action.family = ActionGroup { rank: family_rank(registry, action, contents), created, nth };
         action.branch = ActionGroup { rank: branch_rank, created: 0, nth };
         let last_owner = action.facts.owner_uids().filter_map(|owner| sort_keys.get(owner)).max();
@@ -106,8 +107,9 @@ pub(super) fn sort(registry: &KubeRegistry, actions: &mut [KeyAction]) {
             sort_keys.insert(action.uid.clone(), (action.stage.clone(), action.family, action.branch));
         }
     }
-    // This moves the actions in place, and keeps the order of equal ones.
-    actions.sort_by_cached_key(|action| (action.stage.clone(), action.family, action.branch));
+    // A stable sort would need memory for each action.
+    let rank = |action: &KeyAction| (action.family, action.branch, action.position);
+    actions.sort_unstable_by(|one, other| (&one.stage, rank(one)).cmp(&(&other.stage, rank(other))));
 }
 
 fn family_rank(registry: &KubeRegistry, first: &KeyAction, contents: Contents) -> FamilyRank {

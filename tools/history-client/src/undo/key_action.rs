@@ -94,6 +94,8 @@ pub struct KeyAction {
     pub(super) family: ActionGroup<FamilyRank>,
     /// Within a family, a workload and the data that it owns.
     pub(super) branch: ActionGroup<BranchRank>,
+    /// Its index before the sort by stage, family and branch, which decides a tie.
+    pub(super) position: usize,
     /// Set until the object has its owners, if its first write lacks them.
     pub(super) late_owners: Option<Box<LateOwners>>,
 }

@@ -19,7 +19,7 @@ use crate::history::helm_records::is_unfinished;
 use crate::{ApiClient, ClientError, KubeRegistry, UndoScope, one_key, pb};
 
 /// The values that a plan holds, and those that it reads at a time.
-const HELD_BYTES_MAX: usize = 16 << 20;
+const HELD_BYTES_MAX: usize = 8 << 20;
 const WINDOW_BYTES_MAX: usize = 2 << 20;
 /// The memory that two held values take beside their bytes.
 const OVERHEAD_BYTES: usize = 256;
