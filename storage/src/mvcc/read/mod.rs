@@ -182,6 +182,12 @@ impl Sources {
         if let Some(next) = &next {
             found.truncate(found.partition_point(|found| found.key() < next));
         }
+
+        // A key pins a block with its neighbours. If most of those are deleted or replaced, no `weight` would count it.
+        let is_live_in_db = |found: &FoundVersion| matches!(found, FoundVersion::Db(_)) && !found.is_tombstone();
+        if 2 * found.iter().filter(|found| is_live_in_db(found)).count() < visited {
+            found.iter_mut().filter(|found| is_live_in_db(found)).for_each(FoundVersion::detach);
+        }
         Ok(Chunk { found, next })
     }
 

@@ -104,6 +104,7 @@ impl ValueCache {
                 return;
             }
             changes.iter().for_each(|change| entries.remove(self.hash(&change.key)));
+            entries.shrink();
         }
     }
 
@@ -192,6 +193,14 @@ impl Entries {
         self.by_key.retain(|_, entry| std::mem::take(entry.was_read.get_mut()));
         self.bytes = self.by_key.values().map(|entry| entry_bytes(&entry.value)).sum();
         self.refused_bytes = 0;
+        self.shrink();
+    }
+
+    /// `bytes` counts the table only by its entries.
+    fn shrink(&mut self) {
+        if self.by_key.len() < self.by_key.capacity() / 4 {
+            self.by_key.shrink_to_fit();
+        }
     }
 
     /// Records a miss. Misses are forgotten once they would fill the cache twice.

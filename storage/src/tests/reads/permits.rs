@@ -159,3 +159,20 @@ fn a_sort_with_a_limit_holds_only_its_best_keys() {
         }
     }
 }
+
+#[test]
+fn the_few_keys_that_remain_of_many_share_no_memory() {
+    let keyspace = filled(500);
+    let check = |request: RangeRequest| {
+        let kvs = keyspace.range(&request.keys_only()).unwrap().kvs;
+        assert!(kvs.len() == 50 && kvs.iter().all(|kv| kv.key.is_unique()));
+    };
+    check(RangeRequest { filters: Filters { max_mod_revision: 51, ..Filters::default() }, ..all() });
+
+    for number in (0..500).filter(|number| number % 10 != 0) {
+        keyspace.delete_range(delete(&format!("key{number:017}"))).wait().unwrap();
+    }
+    check(all());
+    keyspace.flush().unwrap();
+    check(all());
+}
