@@ -39,6 +39,7 @@ impl Stored<'_> {
             self.scan(engine)?;
         }
         let get = || cpu_time_of(|| repeat_gets(&keys, |batch| gets(engine, batch)));
+        get()?;
         let mut timings = vec![("get", get()?), ("scan", cpu_time_of(|| repeat(|| self.scan(engine)))?)];
 
         let (first, second) = keys.split_at(keys.len() / 2);
