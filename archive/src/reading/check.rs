@@ -35,7 +35,7 @@ pub struct CheckReport {
 pub struct TimelineCheck {
     /// The findings.
     pub report: CheckReport,
-    /// The bytes of the temporary files of that restore, and of its data directory.
+    /// The most bytes of the temporary files of that restore, and the bytes of its data directory.
     pub restore_bytes: (u64, u64),
     /// True if the server has pruned even the newest state that was listed.
     pub is_outdated: bool,
@@ -225,7 +225,7 @@ impl TimelineWalk {
                 "its restored keys differ from its objects",
             ));
         }
-        self.restore_bytes = (plan.bytes, restored.import.size_bytes);
+        self.restore_bytes = (plan.temporary_bytes_max(), restored.import.size_bytes);
         self.report.restored = Some((download.end(), restored.import.keys));
         Ok(())
     }

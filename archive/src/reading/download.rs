@@ -83,6 +83,11 @@ pub struct RestorePlan {
 }
 
 impl RestorePlan {
+    /// The most space of the temporary files. Their compression is faster than the backup's, and may be weaker.
+    pub fn temporary_bytes_max(&self) -> u64 {
+        self.bytes.saturating_mul(2)
+    }
+
     /// Chooses the timeline, and lists the part of it that has the moment. Errors: `Refused` if the backup lacks the
     /// moment; `Bucket`.
     pub fn of(bucket: &Bucket, catalog: &Catalog, choice: &RestoreRequest) -> Result<RestorePlan, ArchiveError> {
@@ -191,7 +196,7 @@ impl Reader<'_> {
     fn check_space(&self, bytes: u64) -> Result<(), ArchiveError> {
         match RealFs.volume(self.scratch).map_err(|error| self.scratch_failure(&error))?.free {
             free if free < bytes => Err(ArchiveError::Refused(format!(
-                "the full snapshot needs {bytes} bytes of temporary space, and {} has {free} bytes free; \
+                "the full snapshot needs at least {bytes} bytes of temporary space, and {} has {free} bytes free; \
                  set TMPDIR to a larger volume",
                 self.scratch.display()
             ))),
