@@ -19,7 +19,8 @@ pub(super) async fn of_changes(timer: &mut Timer<'_>, data: Data, overwrite: Ove
     timer.command(Row::read("history KEY"), &["history", &key], Text("changed")).await?;
     let words = ["history", "--prefix", prefix, "--limit=10"];
     timer.command(Row::read("history --prefix --limit 10"), &words, Text(&data.last_key())).await?;
-    timer.command(Row::read("history --prefix"), &["history", "--prefix", prefix], MoreLinesThan(2 * keys)).await?;
+    // The text leaves out most of a large batch, so its length says nothing. It ends with the newest change.
+    timer.command(Row::read("history --prefix"), &["history", "--prefix", prefix], Text(&data.last_key())).await?;
     let words = ["history", "--prefix", prefix, "-o", "json"];
     timer.command(Row::read("history --prefix -o json"), &words, MoreLinesThan(2 * keys)).await?;
     if values == Values::ConfigMaps {

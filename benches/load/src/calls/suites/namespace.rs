@@ -28,7 +28,7 @@ pub(super) async fn run(timer: &mut Timer<'_>) -> Outcome {
     timer.settle().await?;
 
     let edited = 3 * applications;
-    timer.command(Row::read("namespace: history"), &["history", "-n", "shop"], MoreLinesThan(2 * edited)).await?;
+    timer.command(Row::read("namespace: history"), &["history", "-n", "shop"], Text("by kubectl-label")).await?;
     timer
         .command(
             Row::read("namespace: history --limit 10"),
@@ -51,7 +51,7 @@ pub(super) async fn run(timer: &mut Timer<'_>) -> Outcome {
 
     let all = 4 * applications + 1;
     let words = ["history", "-n", "shop", "--since", &before];
-    timer.command(Row::read("namespace: history after its deletion"), &words, MoreLinesThan(edited)).await?;
+    timer.command(Row::read("namespace: history after its deletion"), &words, Text("deleted")).await?;
     let words = ["undo", "ns/shop", "--dry-run"];
     timer
         .command(Row::read("namespace: undo of its deletion, plan"), &words, Text(&format!("would write {all} keys")))
