@@ -18,7 +18,9 @@ fn config_map(nth: usize) -> String {
 
 /// An undo of deleted objects that waits at its question. Its stdout is closed, as after Ctrl-C in a pipeline.
 async fn planned_undo(objects: usize) -> (Server, Client, Child) {
-    planned_undo_of(&Vec::from_iter((0..objects).map(config_map))).await
+    let (server, client, mut undo) = planned_undo_of(&Vec::from_iter((0..objects).map(config_map))).await;
+    undo.stdout = None;
+    (server, client, undo)
 }
 
 async fn planned_undo_of(objects: &[String]) -> (Server, Client, Child) {
@@ -32,7 +34,7 @@ async fn planned_undo_of(objects: &[String]) -> (Server, Client, Child) {
 
     let mut undo = server.client_command(&format!("undo -n shop configmaps --to {to}"));
     let mut undo = undo.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    BufReader::new(undo.stdout.take().unwrap()).skip_until(b'?').unwrap();
+    BufReader::new(undo.stdout.as_mut().unwrap()).skip_until(b'?').unwrap();
     (server, client, undo)
 }
 
@@ -91,7 +93,7 @@ async fn the_retry_for_owners_after_a_lost_answer_takes_back_no_later_edit() {
     drop(server);
     confirm(&mut undo);
 
-    let said = stderr_of(undo, 1);
+    let said = String::from_utf8(undo.wait_with_output().unwrap().stdout).unwrap();
     let retry = said.lines().find(|line| line.contains("sternpost undo") && line.contains("shop/b")).expect(&said);
     assert!(retry.contains(" --until 2") && retry.contains("Z --changed"), "{said}");
 }
