@@ -18,8 +18,9 @@ const ROWS_BYTES_MAX: usize = 32 << 10;
 
 /// Writes to stdout at once.
 pub(crate) fn write(bytes: &[u8]) -> Result<(), CommandError> {
-    let mut out = STDOUT.lock();
-    out.write_all(bytes).and_then(|()| out.flush()).map_err(CommandError::Output)
+    // Not through the buffer: after a closed pipe they would stay there, and fail a command that has ignored the error.
+    flush()?;
+    io::stdout().write_all(bytes).and_then(|()| io::stdout().flush()).map_err(CommandError::Output)
 }
 
 pub(crate) fn print(line: impl Display) -> Result<(), CommandError> {
@@ -32,7 +33,8 @@ pub(crate) fn print_row(row: impl Display) -> Result<(), CommandError> {
 }
 
 pub(crate) fn flush() -> Result<(), CommandError> {
-    write(&[])
+    let mut rows = STDOUT.lock();
+    if rows.buffer().is_empty() { Ok(()) } else { rows.flush().map_err(CommandError::Output) }
 }
 
 /// Prints a line about work that is done. A closed pipe must not turn that into a failure.
