@@ -53,7 +53,8 @@ fn without_flags_every_option_has_its_default() {
     assert!(settings.tls.is_none());
     assert_eq!(settings.advertise_client_urls, ["http://localhost:2379"]);
     assert_eq!(settings.advertise_peer_urls, ["http://localhost:2380"]);
-    assert_eq!(format!("{:?}", settings.storage), format!("{:?}", storage::Options::standard()));
+    let storage = storage::Options { caches_values: false, ..storage::Options::standard() };
+    assert_eq!(format!("{:?}", settings.storage), format!("{storage:?}"));
     assert_eq!((settings.max_request_bytes, settings.max_txn_ops), (1_572_864, 128));
     assert_eq!(settings.min_lease_ttl_seconds, 2);
     assert_eq!(settings.progress_interval, Duration::from_secs(600));

@@ -177,7 +177,7 @@ impl ServerView for Server {
     }
 }
 
-/// The routes of every service over a keyspace, and the handle that says whether the server serves.
+/// The routes of every service over a keyspace.
 ///
 /// Message sizes are not limited here: the edge measures a request before it is read.
 pub(crate) fn routes(keyspace: Keyspace, config: ServiceConfig) -> Routes {

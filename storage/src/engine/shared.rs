@@ -151,7 +151,7 @@ impl Shared {
         });
 
         Shared {
-            values: ValueCache::new(options.value_cache_bytes(), volume.member.0, head.revision),
+            values: ValueCache::new(options, volume.member.0, head.revision),
             head: Mutex::new(head),
             published: CountedCondvar::default(),
             db_changed: CountedCondvar::default(),

@@ -18,8 +18,9 @@ pub struct Options {
     pub memtable_changes: usize,
     /// Memory for pages of the database file and for decoded values, in bytes.
     pub cache_bytes: usize,
-    /// If true, values above 64 bytes that are read repeatedly get 62 % of `cache_bytes`. If false, pages get all of
-    /// it, as in the server, whose clients read most values once.
+    /// If true, values above 64 bytes that are read repeatedly are cached, up to 62 % of `cache_bytes`. They use the
+    /// half of `memtable_bytes` that only a flush needs, and take the rest from the pages. The server sets it to false:
+    /// its clients read most values once.
     pub caches_values: bool,
     /// The size of a WAL segment, in bytes; up to four times that where frames are large. With the standard of 4 MiB,
     /// segments follow the load up to 64 MiB, unless `fixed_segments` is set.
@@ -118,8 +119,13 @@ impl Options {
         if self.caches_values { self.cache_bytes / 8 * 5 } else { 0 }
     }
 
+    /// The part of the value cache that lies in the frozen memtable's half of `memtable_bytes`.
+    pub(crate) fn borrowed_cache_bytes(&self) -> usize {
+        self.value_cache_bytes().min(self.memtable_bytes / 2)
+    }
+
     pub(crate) fn page_cache_bytes(&self) -> usize {
-        self.cache_bytes - self.value_cache_bytes()
+        self.cache_bytes - (self.value_cache_bytes() - self.borrowed_cache_bytes())
     }
 
     pub(crate) fn segments_follow_load(&self) -> bool {

@@ -89,6 +89,23 @@ fn scans_fill_the_cache_to_its_limit_and_never_evict() {
 }
 
 #[test]
+fn a_flush_takes_back_the_borrowed_memory_until_it_ends() {
+    let options = Options { memtable_bytes: 1 << 20, ..small() };
+    let memory = options.page_cache_bytes() + options.value_cache_bytes() + options.memtable_bytes / 2;
+    assert_eq!(memory, options.cache_bytes + options.memtable_bytes);
+
+    let keyspace = filled(&names("a", 900), options);
+    (0..3).for_each(|_| scan(&keyspace, "a"));
+    let full = cached(&keyspace).len();
+    keyspace.put(put("b", vec![0; 200 * VALUE_BYTES])).wait().unwrap();
+    keyspace.flush().unwrap();
+    assert!((full - 200..full - 150).contains(&cached(&keyspace).len()));
+
+    (0..3).for_each(|_| scan(&keyspace, "a"));
+    assert_eq!(cached(&keyspace).len(), full);
+}
+
+#[test]
 fn gets_evict_the_values_that_nobody_reads() {
     let [early, late, steady] = [names("early", 900), names("late", 200), names("steady", 20)];
     let keyspace = filled(&[&early[..], &late, &steady].concat(), small());

@@ -361,11 +361,12 @@ pub(crate) fn flush_memtable(
 
     failpoint!(Flush, Err);
     let begun = shared.clock.monotonic();
-    shared.values.remove_replaced(&data);
+    shared.values.begin_flush(&data);
     let report = db.flush_with(&data, garbage, values)?;
     let took = shared.clock.monotonic().saturating_sub(begun);
     shared.meters.flushed(data.changes.len(), report, took);
     drop(data);
+    shared.values.end_flush();
 
     failpoint!(FlushPublish, Err);
     publish(shared, |head| head.sources.frozen = None)?;

@@ -31,10 +31,11 @@ pub(super) fn flush_oldest(shared: &Shared, memtable: &Memtable) -> Result<(), E
     failpoint!(Flush, Err);
     let begun = shared.clock.monotonic();
     db.allocate_nothing_ahead();
-    shared.values.remove_replaced(flushed);
+    shared.values.begin_flush(flushed);
     let report = db.flush(flushed, Garbage::Leave)?;
     shared.meters.flushed(flushed.changes.len(), report, shared.clock.monotonic().saturating_sub(begun));
     drop(whole);
+    shared.values.end_flush();
 
     // A crash from here on replays only the rest.
     failpoint!(FlushPublish, Err);

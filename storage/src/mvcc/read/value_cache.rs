@@ -10,6 +10,9 @@
 //! A value is admitted at its second miss, and only into free space. So a single pass over the data costs no memory,
 //! and a scan never evicts. Only gets make space: once they were refused half of the cache's size, the entries go that
 //! nobody has read since the last eviction.
+//!
+//! Most of its memory is *borrowed* from the frozen memtable, which exists only during a flush. redb's cache cannot be
+//! resized, so memory that is taken from the pages would be missed by first reads too.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -21,6 +24,7 @@ use bytes::Bytes;
 use twox_hash::XxHash3_128;
 
 use crate::memtable::MemtableData;
+use crate::model::options::Options;
 use crate::model::reply::KeyValue;
 use crate::model::types::{Revision, RevisionPair};
 
@@ -38,6 +42,8 @@ const REMOVED_KEYS_MAX: usize = 1024;
 /// The decoded values of one keyspace.
 pub(crate) struct ValueCache {
     bytes_max: usize,
+    /// The part of `bytes_max` that a flush may take back.
+    borrowed_bytes: usize,
     /// Differs between stores, so that nobody can choose keys that collide.
     seed: u64,
     entries: RwLock<Entries>,
@@ -68,6 +74,8 @@ struct Entries {
     by_key: HashMap<u64, Entry, BuildHasherDefault<KeyHash>>,
     bytes: usize,
     flushed: Revision,
+    /// The borrowed bytes that the running flush has taken back.
+    returned_bytes: usize,
     /// A bit for each value that was missed lately, and the bytes of these values.
     missed: Vec<u64>,
     missed_bytes: usize,
@@ -82,9 +90,14 @@ struct Entry {
 }
 
 impl ValueCache {
-    /// An empty cache for a database file that has reached the revision `flushed`. With 0 bytes it is off.
-    pub(crate) fn new(bytes_max: usize, seed: u64, flushed: Revision) -> ValueCache {
-        ValueCache { bytes_max, seed, entries: RwLock::new(Entries { flushed, ..Entries::default() }) }
+    /// An empty cache for a database file that has reached the revision `flushed`.
+    pub(crate) fn new(options: &Options, seed: u64, flushed: Revision) -> ValueCache {
+        ValueCache {
+            bytes_max: options.value_cache_bytes(),
+            borrowed_bytes: options.borrowed_cache_bytes(),
+            seed,
+            entries: RwLock::new(Entries { flushed, ..Entries::default() }),
+        }
     }
 
     /// The cache for a read at the end of `revision`; `None` if it is off.
@@ -92,10 +105,12 @@ impl ValueCache {
         (self.bytes_max > 0).then_some(CachedRead { cache: self, revision, kind })
     }
 
-    /// Removes the versions that the changes of `memtable` replace. Call it before they are flushed.
-    pub(crate) fn remove_replaced(&self, memtable: &MemtableData) {
+    /// Leaves `memtable` its memory until `end_flush`, and removes the versions that its changes replace.
+    pub(crate) fn begin_flush(&self, memtable: &MemtableData) {
         let mut entries = self.write();
         entries.flushed = entries.flushed.max(memtable.applied.revision);
+        entries.returned_bytes = memtable.weight.min(self.borrowed_bytes);
+        entries.evict_to_fit(self.bytes_max);
         drop(entries);
 
         for changes in memtable.changes.chunks(REMOVED_KEYS_MAX) {
@@ -106,6 +121,10 @@ impl ValueCache {
             changes.iter().for_each(|change| entries.remove(self.hash(&change.key)));
             entries.shrink();
         }
+    }
+
+    pub(crate) fn end_flush(&self) {
+        self.write().returned_bytes = 0;
     }
 
     /// The cached values, in any order.
@@ -167,7 +186,7 @@ impl CachedRead<'_> {
                 continue;
             }
 
-            if entries.bytes + bytes <= bytes_max {
+            if entries.bytes + entries.returned_bytes + bytes <= bytes_max {
                 entries.insert(hash, Entry { at, value: kv.value.clone(), was_read: AtomicBool::new(false) });
             } else if self.kind == ReadKind::Get {
                 entries.refused_bytes += bytes;
@@ -193,6 +212,22 @@ impl Entries {
         self.by_key.retain(|_, entry| std::mem::take(entry.was_read.get_mut()));
         self.bytes = self.by_key.values().map(|entry| entry_bytes(&entry.value)).sum();
         self.refused_bytes = 0;
+        self.shrink();
+    }
+
+    fn evict_to_fit(&mut self, bytes_max: usize) {
+        let room = bytes_max - self.returned_bytes;
+        if self.bytes <= room {
+            return;
+        }
+
+        self.by_key.retain(|_, entry| {
+            let fits = self.bytes <= room;
+            if !fits {
+                self.bytes -= entry_bytes(&entry.value);
+            }
+            fits
+        });
         self.shrink();
     }
 

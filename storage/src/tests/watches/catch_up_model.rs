@@ -36,7 +36,7 @@ impl Run {
     fn new(seed: u64) -> Run {
         let options = Options { memtable_bytes: 512 << 10, memtable_changes: 600, ..small() };
         let keyspace = Keyspace::open(&dir(), options, Machine::new(seed).environment()).unwrap();
-        keyspace.compress_values(seed % 2 == 0).unwrap();
+        keyspace.compress_values(seed.is_multiple_of(2)).unwrap();
         if seed % 4 < 2 {
             let policy = HistoryPolicy { bytes_max: Some(u64::MAX), ..HistoryPolicy::new(Duration::from_secs(3600)) };
             keyspace.keep_history(Some(policy)).unwrap();
