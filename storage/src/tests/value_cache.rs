@@ -106,6 +106,40 @@ fn a_flush_takes_back_the_borrowed_memory_until_it_ends() {
 }
 
 #[test]
+fn a_memtable_takes_back_its_memory_while_its_flush_waits() {
+    let tuning = Tuning { by_turns: true, ..Tuning::STANDARD };
+    let options = Options {
+        memtable_bytes: 4 << 20,
+        memtable_changes: 10_000,
+        cache_bytes: 1 << 20,
+        tuning,
+        ..Options::for_volume(0)
+    };
+    let keyspace = Keyspace::builder(dir()).options(options).simulated_disk(&SimFs::new()).open().unwrap();
+    let hooks = keyspace.hooks();
+    let pending = Vec::from_iter(names("a", 900).iter().map(|name| keyspace.put(put(name, value(name)))));
+    pending.into_iter().for_each(|pending| drop(pending.wait().unwrap()));
+
+    // After a flush, a running defragmentation goes before the next one.
+    let _defragmented = keyspace.defragment();
+    hooks.rest();
+    assert_eq!([hooks.give_turn(), hooks.give_turn()], [Some("flush"), Some("rewrite")]);
+    keyspace.put(put("b", value("b"))).wait().unwrap();
+    hooks.freeze();
+    assert_eq!(hooks.give_turn(), Some("flush"));
+
+    (0..3).for_each(|_| scan(&keyspace, "a"));
+    let full = cached(&keyspace).len();
+    keyspace.put(put("c", vec![0; 200 * VALUE_BYTES])).wait().unwrap();
+    hooks.freeze();
+    assert_eq!(hooks.give_turn(), Some("rewrite"));
+    assert!(hooks.memtable_awaits_flush());
+
+    (0..3).for_each(|_| scan(&keyspace, "a"));
+    assert!((full - 200..full - 150).contains(&cached(&keyspace).len()));
+}
+
+#[test]
 fn gets_evict_the_values_that_nobody_reads() {
     let [early, late, steady] = [names("early", 900), names("late", 200), names("steady", 20)];
     let keyspace = filled(&[&early[..], &late, &steady].concat(), small());

@@ -136,6 +136,12 @@ impl Maintenance<'_> {
 
     /// Runs one task, and then measures the free space.
     fn work(&mut self, next: Next) -> Result<(), Error> {
+        // The active memtable fills even while the flush waits, for a defragmentation or for space.
+        let frozen = self.shared.published().sources.frozen.clone();
+        if let Some(bytes) = frozen.map(|memtable| memtable.read().weight) {
+            self.shared.values.return_memory(bytes);
+        }
+
         self.remove_value_files()?;
         match next {
             Next::Flush => self.flush()?,

@@ -74,7 +74,7 @@ struct Entries {
     by_key: HashMap<u64, Entry, BuildHasherDefault<KeyHash>>,
     bytes: usize,
     flushed: Revision,
-    /// The borrowed bytes that the running flush has taken back.
+    /// The borrowed bytes that the frozen memtable has taken back.
     returned_bytes: usize,
     /// A bit for each value that was missed lately, and the bytes of these values.
     missed: Vec<u64>,
@@ -105,12 +105,17 @@ impl ValueCache {
         (self.bytes_max > 0).then_some(CachedRead { cache: self, revision, kind })
     }
 
-    /// Leaves `memtable` its memory until `end_flush`, and removes the versions that its changes replace.
+    /// Leaves the frozen memtable its memory until `end_flush`.
+    pub(crate) fn return_memory(&self, frozen_bytes: usize) {
+        let mut entries = self.write();
+        entries.returned_bytes = frozen_bytes.min(self.borrowed_bytes);
+        entries.evict_to_fit(self.bytes_max);
+    }
+
+    /// Removes the versions that the changes of `memtable` replace.
     pub(crate) fn begin_flush(&self, memtable: &MemtableData) {
         let mut entries = self.write();
         entries.flushed = entries.flushed.max(memtable.applied.revision);
-        entries.returned_bytes = memtable.weight.min(self.borrowed_bytes);
-        entries.evict_to_fit(self.bytes_max);
         drop(entries);
 
         for changes in memtable.changes.chunks(REMOVED_KEYS_MAX) {
