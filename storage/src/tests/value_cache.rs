@@ -106,6 +106,27 @@ fn a_flush_takes_back_the_borrowed_memory_until_it_ends() {
 }
 
 #[test]
+fn a_flush_evicts_the_values_of_scans_before_those_of_gets() {
+    let [hot, cold] = [names("hot", 400), names("cold", 900)];
+    let keyspace = filled(&[&hot[..], &cold].concat(), Options { memtable_bytes: 1 << 20, ..small() });
+    // Gets admit one part, and find the other one cached.
+    (0..2).for_each(|_| get_each(&keyspace, &hot[..200]));
+    (0..2).for_each(|_| scan(&keyspace, "hot"));
+    get_each(&keyspace, &hot[200..]);
+    (0..3).for_each(|_| scan(&keyspace, "cold"));
+    let cached_after_flush_of = |values: usize| {
+        keyspace.put(put("b", vec![0; values * VALUE_BYTES])).wait().unwrap();
+        keyspace.flush().unwrap();
+        cached(&keyspace)
+    };
+
+    let kept = cached_after_flush_of(150);
+    assert!(hot.iter().all(|name| kept.contains(name)));
+    let kept = cached_after_flush_of(250);
+    assert!(kept.len() < hot.len() && kept.iter().all(|name| hot.contains(name)));
+}
+
+#[test]
 fn a_memtable_takes_back_its_memory_while_its_flush_waits() {
     let tuning = Tuning { by_turns: true, ..Tuning::STANDARD };
     let options = Options {

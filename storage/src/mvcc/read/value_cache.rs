@@ -87,6 +87,8 @@ struct Entry {
     at: RevisionPair,
     value: Bytes,
     was_read: AtomicBool,
+    /// False while only scans have asked for it.
+    serves_gets: AtomicBool,
 }
 
 impl ValueCache {
@@ -171,6 +173,9 @@ impl CachedRead<'_> {
             if !entry.was_read.load(Relaxed) {
                 entry.was_read.store(true, Relaxed);
             }
+            if self.kind == ReadKind::Get && !entry.serves_gets.load(Relaxed) {
+                entry.serves_gets.store(true, Relaxed);
+            }
             kv.value = entry.value.clone();
             false
         });
@@ -192,7 +197,9 @@ impl CachedRead<'_> {
             }
 
             if entries.bytes + entries.returned_bytes + bytes <= bytes_max {
-                entries.insert(hash, Entry { at, value: kv.value.clone(), was_read: AtomicBool::new(false) });
+                let was_read = AtomicBool::new(false);
+                let serves_gets = AtomicBool::new(self.kind == ReadKind::Get);
+                entries.insert(hash, Entry { at, value: kv.value.clone(), was_read, serves_gets });
             } else if self.kind == ReadKind::Get {
                 entries.refused_bytes += bytes;
                 if entries.refused_bytes >= bytes_max / 2 {
@@ -220,19 +227,22 @@ impl Entries {
         self.shrink();
     }
 
+    /// The values of gets go last. Otherwise the next scan would take their space.
     fn evict_to_fit(&mut self, bytes_max: usize) {
         let room = bytes_max - self.returned_bytes;
-        if self.bytes <= room {
-            return;
-        }
-
-        self.by_key.retain(|_, entry| {
-            let fits = self.bytes <= room;
-            if !fits {
-                self.bytes -= entry_bytes(&entry.value);
+        for spares_gets in [true, false] {
+            if self.bytes <= room {
+                break;
             }
-            fits
-        });
+
+            self.by_key.retain(|_, entry| {
+                let stays = self.bytes <= room || (spares_gets && *entry.serves_gets.get_mut());
+                if !stays {
+                    self.bytes -= entry_bytes(&entry.value);
+                }
+                stays
+            });
+        }
         self.shrink();
     }
 
