@@ -128,3 +128,39 @@ fn a_range_of_many_keys_costs_little_more_than_a_scan_in_bounded_steps() {
         assert_cost(cost, OTHERS, 15 * OTHERS);
     });
 }
+
+#[test]
+#[ignore = "each stream skips the other keys' changes by itself, while etcd reads them once for all watches"]
+fn known_fault_streams_of_a_quiet_wide_range_share_their_search() {
+    const STREAMS: usize = 50;
+    let write = |keyspace: &Keyspace| {
+        put_all(keyspace, numbered("wide/", OTHERS));
+        put_all(keyspace, numbered("other/", 2 * OTHERS));
+        put_all(keyspace, numbered("wide/", 1));
+    };
+    // `put_all` writes 100 keys in each revision, and the first of them is 2.
+    let after_the_range_was_filled = i64::try_from(OTHERS / 100).unwrap() + 2;
+
+    in_memory_and_flushed(write, |keyspace| {
+        let resume = |_| {
+            let stream = keyspace.server().watch_stream();
+            let start = StartAt::Revision(after_the_range_was_filled);
+            stream.create(WatchSpec { start, ..WatchSpec::new(KeyRange::prefix(key("wide/"))) });
+            stream
+        };
+        let streams: Vec<_> = (0..STREAMS).map(resume).collect();
+
+        let (events, rows) = visits::count(|| {
+            let mut events = 0;
+            for stream in &streams {
+                while stream.is_behind() {
+                    stream.catch_up().unwrap();
+                    events += stream.take().iter().map(WatchMessage::events).sum::<u64>() as usize;
+                }
+            }
+            events
+        });
+        assert_eq!(events, STREAMS);
+        assert!(rows < 20 * OTHERS, "{rows} rows");
+    });
+}
