@@ -94,6 +94,43 @@ async fn a_printed_undo_of_deletions_spares_later_ones_and_revives_a_terminating
 }
 
 #[tokio::test]
+async fn an_edit_of_a_terminating_object_is_a_conflict_and_the_writes_of_its_deletion_are_none() {
+    let (server, mut client) = connected().await;
+    // Each of three commands, with and without an edit, before and after the end of the deletion.
+    for round in 0..12 {
+        let (is_edited, has_ended) = (round % 2 == 0, round % 4 < 2);
+        let key = format!("configmaps/n{round}x/conf");
+        let marked = |grace: u8, finalizers: &str, size: u8| {
+            let mark = format!(r#","deletionTimestamp":"in {grace}","deletionGracePeriodSeconds":{grace}"#);
+            let metadata = format!(r#"{mark},"generation":{grace},"finalizers":[{finalizers}]"#);
+            object(&key, &metadata, &format!(r#","spec":{size},"status":{grace}"#))
+        };
+        let since = write_all(&mut client, &[object(&key, "", r#","spec":1"#)]).await;
+        let began = write_all(&mut client, &[marked(30, r#""a","b""#, 1)]).await;
+        let size = if is_edited { 2 } else { 1 };
+        write_all(&mut client, &[marked(30, r#""a","b""#, size), marked(5, r#""a""#, size)]).await;
+        if has_ended {
+            write_all(&mut client, &[deleted(&key)]).await;
+        }
+
+        let mut flags = match round / 4 {
+            0 => format!("{began}..{began} -n n{round}x"),
+            1 => format!("--deleted --since {since} -n n{round}x"),
+            _ => format!("cm/conf -n n{round}x"),
+        };
+        if is_edited {
+            let before = text(&mut client, &key).await;
+            check(&server, &flags, 1, &["conflict: a later write changed spec (1 -> 2); --force"]);
+            assert_eq!(text(&mut client, &key).await, before, "{flags}");
+            flags += " --force";
+        }
+        check(&server, &flags, 0, &[]);
+        let stored = text(&mut client, &key).await;
+        assert!(stored.contains(r#""spec":1"#) && !stored.contains("deletionTimestamp"), "{flags}: {stored}");
+    }
+}
+
+#[tokio::test]
 async fn every_listing_of_deletions_has_the_terminating_objects_in_their_place() {
     let (server, mut client) = connected().await;
     let keys = ["a", "b", "c", "d"].map(|name| format!("configmaps/n/{name}"));

@@ -50,6 +50,19 @@ const MANUAL_TAINT: &str = "node.kubernetes.io/out-of-service";
 /// The finalizers that controllers remove from objects that stay.
 const FINALIZERS: [&str; 2] = ["batch.kubernetes.io/job-tracking", "service.kubernetes.io/load-balancer-cleanup"];
 
+/// The beginnings of the fields that change in the course of a deletion.
+const DELETION_FIELDS: [&str; 5] = [
+    "metadata.deletionGracePeriodSeconds",
+    "metadata.deletionTimestamp",
+    "metadata.finalizers",
+    "metadata.ownerReferences",
+    "spec.finalizers",
+];
+
+pub(crate) fn is_of_deletion(field: &FieldChange) -> bool {
+    DELETION_FIELDS.iter().any(|known| field.path.starts_with(known))
+}
+
 pub(crate) fn is_taint(field: &FieldChange) -> bool {
     field.path.split('[').next() == Some("spec.taints")
 }

@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::bookkeeping::{self, UNDO_MANAGER, undo_time};
+use super::facts::text;
 use crate::{pb, when};
 
 /// The name of a field that our tables lack, before its number.
@@ -134,6 +135,19 @@ impl ChangeStory {
         let mut others = self.changes.clone();
         others.fields.retain(|field| !is_maintained(field));
         bookkeeping::is_edit(&others)
+    }
+
+    /// The edited fields of an object that is terminating before and after the change, without those of its deletion.
+    pub(crate) fn edits_in_deletion(&self) -> Vec<&FieldChange> {
+        let is_terminating = [&self.old, &self.value].into_iter().all(|side| {
+            let object = side.as_ref().and_then(ReadableValue::object);
+            object.is_some_and(|object| !text(object, "/metadata/deletionTimestamp").is_empty())
+        });
+        if !is_terminating || !self.is_edit() {
+            return Vec::new();
+        }
+        let fields = self.changes.fields.iter();
+        fields.filter(|field| !bookkeeping::is_bookkeeping(field) && !bookkeeping::is_of_deletion(field)).collect()
     }
 
     /// The story without an object's status; `None` if nothing else changed.

@@ -1,8 +1,8 @@
 //! Finds the version that an object had before its deletion began.
 //!
 //! A deletion writes before it deletes: an apiserver sets a `deletionTimestamp`, and a tool may label its own record.
-//! An undo skips these writes. It always skips a write with a readable timestamp. `--deleted` also suspects a write that
-//! is opaque, or changes a label of Helm's record, if all of this holds:
+//! An undo skips these writes. It skips each write with a readable timestamp, but an edit among them is a conflict.
+//! `--deleted` also suspects a write that is opaque, or changes a label of Helm's record, if all of this holds:
 //!
 //! - One of the deletions to undo, in the same namespace, followed within `LEAD_MS`. Earlier writes count with that
 //!   write, back to a pause longer than `PAUSE_MS`, or `LEAD_MS` for kinds without a status, such as Secrets.
@@ -24,11 +24,12 @@ use serde_json::Value;
 
 use super::key_action::KeyAction;
 use super::left_out::LeftOutReason;
+use super::reversal::edit_in_deletion;
 use super::values::ValueFacts;
 use crate::client::{READS_AT_ONCE, detached};
 use crate::history::facts::{ObjectFacts, has_status};
 use crate::history::helm_records::release_of;
-use crate::{ApiClient, ClientError, RevisionSet, UndoKind, UndoPlan, UndoScope, pb};
+use crate::{ApiClient, ChangeStory, ClientError, RevisionSet, UndoKind, UndoPlan, UndoScope, pb};
 
 /// A write may belong to a deletion that follows within this time. A namespace's controller waits 5 seconds before it
 /// deletes the first object.
@@ -51,6 +52,8 @@ struct PastVersion {
     is_opaque: bool,
     labels: Value,
     generation: i64,
+    /// What the write did, if it edited an object that was terminating already.
+    edit: Option<String>,
 }
 
 /// The outcome for one object.
@@ -59,6 +62,8 @@ enum Finding {
     Sound,
     /// Its last writes may be edits, or the start of its deletion. With the revision of the first of them.
     Doubtful(i64),
+    /// Somebody has edited it since its deletion began. With what that write did.
+    Edited(String),
     Earlier(DeletionStart),
 }
 
@@ -106,6 +111,10 @@ pub(super) async fn rewind(client: &ApiClient, scope: &UndoScope, plan: &mut Und
                     Finding::Sound => continue,
                     Finding::Doubtful(first) => {
                         doubts.insert(action.key.clone(), unknown_start(scope, &action.key, first, action.as_of));
+                        continue;
+                    }
+                    Finding::Edited(edit) => {
+                        doubts.insert(action.key.clone(), LeftOutReason::Conflict(edit));
                         continue;
                     }
                     Finding::Earlier(start) => start,
@@ -192,6 +201,11 @@ async fn find(
             _ => Finding::Sound,
         });
     };
+    if !scope.force
+        && let Some(edit) = versions.iter().take(count).find_map(|version| version.edit.clone())
+    {
+        return Ok(Finding::Edited(edit));
+    }
     // A chosen deletion lacks those of its objects, which show when it began.
     let is_whole_teardown = !is_chosen && (teardown.is_some() || scope.selection.is_container(&action.key));
     let is_known = is_whole_teardown || release_of(&action.key).is_some();
@@ -227,6 +241,9 @@ async fn last_versions(
         if release_of(&action.key).is_none() {
             version.labels = Value::Null;
         }
+        if version.is_terminating {
+            version.edit = edit_in_deletion(&ChangeStory::new(change));
+        }
 
         // A time of 0 is unknown.
         let is_recent = earliest_ms.is_some_and(|earliest_ms| version.moment.time_ms > earliest_ms);
@@ -255,6 +272,7 @@ impl PastVersion {
             is_opaque: facts.is_opaque,
             labels: value.object().and_then(|object| object.pointer("/metadata/labels")).cloned().unwrap_or_default(),
             generation: facts.generation,
+            edit: None,
         }
     }
 }

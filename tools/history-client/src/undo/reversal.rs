@@ -193,6 +193,8 @@ pub(super) struct KeyReversal {
     pub(super) conflicts: Vec<String>,
     /// By path, the newest later change of each field. `None` unless it is known to be a user's own choice.
     pub(super) later_fields: BTreeMap<String, Option<FieldChange>>,
+    /// What the newest later edit of the terminating object did.
+    pub(super) edit_in_deletion: Option<String>,
 }
 
 /// A value, or `None` for a missing key.
@@ -225,6 +227,9 @@ impl KeyReversal {
         let Some(object) = story.value.as_ref().and_then(ReadableValue::object) else { return };
         if story.change.before.is_none() {
             return;
+        }
+        if self.edit_in_deletion.is_none() {
+            self.edit_in_deletion = edit_in_deletion(&story);
         }
 
         let is_choice = is_by_user && object.pointer(MANAGERS).is_some() && story.changes.authors != [UNDO_MANAGER];
@@ -260,7 +265,7 @@ impl KeyReversal {
             (Some(_), None, None) if self.was_written_again() => {
                 self.conflicts.push("created it anew, and another deleted it".to_owned())
             }
-            (Some(_), None, None) => {}
+            (Some(_), None, None) => self.conflicts.extend(self.edit_in_deletion.take()),
             (Some(deleted), None, Some(state))
                 if is_same_object(deleted, &state) || is_container_again(deleted, &state) =>
             {
@@ -327,14 +332,25 @@ impl KeyReversal {
 
     fn record_conflicts(&mut self, key: &[u8], later: &[FieldChange], written: &KeyValue) {
         for field in later.iter().take(CONFLICTS_MAX) {
-            let path = if field.path.is_empty() { "the value".to_owned() } else { escaped_line(&field.path) };
-            let values = field.sides().join(" -> ");
-            if values.len() > SHOWN_BYTES_MAX || is_secret(key, Some(&ReadableValue::of(&written.value))) {
-                self.conflicts.push(format!("changed {path}"));
-            } else {
-                self.conflicts.push(format!("changed {path} ({values})"));
-            }
+            self.conflicts.push(conflict_words(field, is_secret(key, Some(&ReadableValue::of(&written.value)))));
         }
+    }
+}
+
+/// What a write did to an object that was terminating already, if it is an edit. The undo of the deletion would drop it.
+pub(super) fn edit_in_deletion(story: &ChangeStory) -> Option<String> {
+    let fields = story.edits_in_deletion().into_iter().take(CONFLICTS_MAX);
+    let words: Vec<String> = fields.map(|field| conflict_words(field, story.is_of_secret())).collect();
+    if words.is_empty() { None } else { Some(words.join(", ")) }
+}
+
+fn conflict_words(field: &FieldChange, hides_values: bool) -> String {
+    let path = if field.path.is_empty() { "the value".to_owned() } else { escaped_line(&field.path) };
+    let values = field.sides().join(" -> ");
+    if hides_values || values.len() > SHOWN_BYTES_MAX {
+        format!("changed {path}")
+    } else {
+        format!("changed {path} ({values})")
     }
 }
 
