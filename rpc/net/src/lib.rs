@@ -5,6 +5,7 @@
 //! - `edge`: sockets, TLS, connections, routing and the JSON gateway.
 //! - `meters`: the metrics of gRPC calls, and the rate limit for log lines.
 //! - `audit`: the audit log, and the log of denied calls.
+//! - `registration`: puts a metric on the page.
 //! - `memory`: the memory budgets of requests, watches and replies.
 //! - `threads`: threads for short and for repeated blocking calls, and aligned timers.
 //! - `system`: `/proc`, cgroups and resource limits on Linux, and their fallback for macOS.
@@ -17,5 +18,6 @@ pub mod audit;
 pub mod edge;
 pub mod memory;
 pub mod meters;
+pub mod registration;
 pub mod system;
 pub mod threads;

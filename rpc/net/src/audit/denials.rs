@@ -11,7 +11,7 @@ use tonic::Status;
 use tracing::warn;
 
 use super::CallOrigin;
-use crate::meters::register;
+use crate::registration::register;
 
 /// Each subject gets one line in this time, so that a noisy client hides no other.
 const PERIOD: Duration = Duration::from_secs(10);

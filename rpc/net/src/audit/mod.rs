@@ -26,7 +26,7 @@ use denials::DenialLog;
 pub use facts::{AuditRecorder, AuditedTxn, CallFacts};
 use file::AuditFile;
 
-use crate::meters::register;
+use crate::registration::register;
 
 /// The flags of the audit log.
 #[derive(Clone, Debug)]

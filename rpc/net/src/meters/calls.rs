@@ -10,9 +10,10 @@ use rpc_wire::status::CODE_NAMES;
 use rpc_wire::{CALLS, CallName};
 use tracing::warn;
 
+use super::RareLine;
 use super::versions::ClientVersions;
-use super::{RareLine, register};
 use crate::audit::Audit;
+use crate::registration::register;
 
 /// Unary methods that take long on purpose, and are never logged as slow.
 const LONG_METHODS: [&str; 9] = [

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
 
-use super::register;
+use crate::registration::register;
 
 /// Versions with a label of their own; further ones count as `other`.
 const VERSIONS_MAX: usize = 16;

@@ -1,7 +1,7 @@
 //! Health checks, counted.
 
 use prometheus::{IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry};
-use rpc_net::meters::register;
+use rpc_net::registration::register;
 
 /// How checks of the server's health ended.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use prometheus::{Histogram, HistogramOpts, HistogramVec, Registry, exponential_buckets};
-use rpc_net::meters::register;
+use rpc_net::registration::register;
 
 /// The kinds of requests that are timed, with etcd's names for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use prometheus::{Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, Opts, Registry, exponential_buckets};
-use rpc_net::meters::register;
+use rpc_net::registration::register;
 use storage::{Error, ScrubStep, Shrunk};
 
 /// The metrics of defragmentations and scrubs.

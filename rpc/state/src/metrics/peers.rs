@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use prometheus::{
     HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, exponential_buckets,
 };
-use rpc_net::meters::register;
+use rpc_net::registration::register;
 use storage::MemberId;
 
 use super::keyspace::hex;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use objects::escaped_line;
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
-use rpc_net::meters::register;
+use rpc_net::registration::register;
 use storage::{HistoryLoss, KeyRange, LossCause, RangeEnd, Revision};
 use text::size;
 use tokio::sync::watch;
