@@ -76,7 +76,8 @@ impl<'a> ChangeSearch<'a> {
             return Ok(Vec::new());
         }
 
-        let (view, from) = (self.view, self.next);
+        let view = self.view;
+        let from = self.next;
         let mut bytes = 0;
         let mut stopped_at = None;
         let changes = view.sources.select_changes(from, self.upto, &mut |change| {

@@ -49,7 +49,8 @@ impl MaintenanceHandle<'_> {
     pub fn old_version_bytes(self) -> (u64, u64) {
         let shared = &self.0.inner.shared;
         let head = shared.published();
-        let (sources, compacted) = (head.sources.clone(), head.compacted);
+        let sources = head.sources.clone();
+        let compacted = head.compacted;
         let history_bytes = head.retention.kept_bytes().total();
         drop(head);
 

@@ -92,7 +92,8 @@ fn from_hex(text: &[u8], column: &str) -> Result<Bytes, String> {
     let mut bytes = vec![0; pairs.len()];
     let mut all_digits = 0;
     for (byte, [high, low]) in bytes.iter_mut().zip(pairs) {
-        let (high, low) = (digits[usize::from(*high)], digits[usize::from(*low)]);
+        let high = digits[usize::from(*high)];
+        let low = digits[usize::from(*low)];
         all_digits |= high | low;
         *byte = high << 4 | low;
     }
