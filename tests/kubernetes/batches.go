@@ -7,9 +7,42 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
+
+// batchPause is the least difference of two printed times between which a batch may end.
+const batchPause = 2 * time.Second
+
+// listedChange is a row of `history`, with the arguments of the undo below its batch.
+type listedChange struct {
+	time     time.Time
+	revision int64
+	text     string
+	undo     string
+}
+
+// listedChanges gives the rows after a revision that have this text, oldest first.
+func listedChanges(told string, since int64, text string) []listedChange {
+	var changes []listedChange
+	for _, batch := range regexp.MustCompile(`((?s:.*?))\n  sternpost undo (.*)`).FindAllStringSubmatch(told, -1) {
+		for _, row := range regexp.MustCompile(`(?m)^(\d\d:\d\d:\d\d) +rev (\d+) (.*)`).FindAllStringSubmatch(batch[1], -1) {
+			change := listedChange{must(time.Parse(time.TimeOnly, row[1])), must(strconv.ParseInt(row[2], 10, 64)), row[3], batch[2]}
+			if change.revision > since && strings.Contains(change.text, text) {
+				changes = append(changes, change)
+			}
+		}
+	}
+	return changes
+}
+
+// pausedSince is true if the time between two changes may end a batch. The rows have no date, and midnight may lie between them.
+func (c listedChange) pausedSince(earlier listedChange) bool {
+	const day = 24 * time.Hour
+	return (c.time.Sub(earlier.time)+day)%day >= batchPause
+}
 
 func badBatches(t *test) {
 	s, m := controlledScene(t)
@@ -17,17 +50,37 @@ func badBatches(t *test) {
 		p.create(s.a, "/api/v1/namespaces", literal(`{"metadata": {"name": "release"}}`))
 		s.startNoise(p, m.namespace, "release")
 	})
-	// undoOf gives the arguments below the newest batch that has this text.
-	undoOf := func(p *part, namespace, text string) string {
+	history := func(p *part, namespace string) string {
 		p.awaitQuiet(s.c)
 		told := p.sternpost(s.c, "history -n "+namespace)
 		for _, noise := range []string{"/pods/", "/replicasets/", "/events/", "/endpoint", " status.", "/podlinks/"} {
 			p.holds(!strings.Contains(told, noise), "%s is listed:\n%s", noise, told)
 		}
 		p.holds(strings.Count(told, "/noise  changed") == 1 && strings.Contains(told, "folded: "), "the add-on is not folded into its last change:\n%s", told)
+		return told
+	}
+	// undoOf gives the arguments below the newest batch that has this text.
+	undoOf := func(p *part, namespace, text string) string {
+		told := history(p, namespace)
 		batches := regexp.MustCompile(regexp.QuoteMeta(text)+`(?s:.*?)\n  sternpost undo (.*)`).FindAllStringSubmatch(told, -1)
 		p.holds(len(batches) > 0, "no batch has %q:\n%s", text, told)
 		return batches[len(batches)-1][1]
+	}
+	// undosOf gives the arguments of each batch of one command, newest first. Only a pause, as on a busy machine, may split it.
+	undosOf := func(p *part, since int64, text string) []string {
+		told := history(p, m.namespace)
+		changes := listedChanges(told, since, text)
+		p.holds(len(changes) > 0, "no batch has %q:\n%s", text, told)
+
+		undos := []string{changes[0].undo}
+		for nth, change := range changes[1:] {
+			if earlier := changes[nth]; change.undo != earlier.undo {
+				p.holds(change.pausedSince(earlier), "a batch ends at revision %d without a pause:\n%s", earlier.revision, told)
+				undos = append(undos, change.undo)
+			}
+		}
+		slices.Reverse(undos)
+		return undos
 	}
 	undo := func(p *part, words string) {
 		said, exit := p.undo(words)
@@ -66,19 +119,29 @@ func badBatches(t *test) {
 
 	for round, how := range []string{"the undo", "its kubectl commands"} {
 		t.part("a bad apply goes back by "+how, func(p *part) {
+			const byApply = "by kubectl-client-side-apply"
+			start := must(s.c.store.revision(p.ctx))
 			apply(p, "", fmt.Sprint(3+round), "a", "b")
-			good := state(p, m)
+			// A repeated key parts two applies. The last batch of a split one lacks the Deployment, so it needs a pause.
+			made := listedChanges(p.sternpost(s.c, "history -n "+m.namespace), start, byApply)
+			if len(made) > 0 && made[0].undo != made[len(made)-1].undo {
+				time.Sleep(batchPause + time.Second)
+			}
+
+			good, since := state(p, m), must(s.c.store.revision(p.ctx))
 			apply(p, "", "9", "a", "b", "c")
-			words := undoOf(p, m.namespace, "by kubectl-client-side-apply")
+			undos := undosOf(p, since, byApply)
 			s.kubectl(p, m, "annotate --overwrite cm/a theirs="+fmt.Sprint(round))
 
-			if round == 0 {
-				undo(p, words)
-			} else {
-				_, err := s.shell(p, p.program("", "STERNPOST_BINARY", strings.Fields("undo -o patch "+words)...), "")
-				p.must(err, "the commands")
+			for _, words := range undos {
+				if round == 0 {
+					undo(p, words)
+				} else {
+					_, err := s.shell(p, p.program("", "STERNPOST_BINARY", strings.Fields("undo -o patch "+words)...), "")
+					p.must(err, "the commands")
+				}
 			}
-			p.holds(maps.Equal(good, state(p, m)), "the objects differ after undo %s:\n%s", words, p.sternpost(s.c, "history -n "+m.namespace))
+			p.holds(maps.Equal(good, state(p, m)), "the objects differ after undo %q:\n%s", undos, p.sternpost(s.c, "history -n "+m.namespace))
 			p.holds(p.get(s.a, t.in("configmaps/a")).text("metadata", "annotations", "theirs") == fmt.Sprint(round), "a later edit is lost")
 		})
 	}
@@ -116,12 +179,22 @@ func badBatches(t *test) {
 		p.create(s.a, role, literal(`{"metadata": {"name": "operator"}}`))
 		s.add(p, m, "example.com/widgets", "w", "", `, "apiVersion": "example.com/v1", "kind": "Widget", "spec": 1`)
 		s.kubectl(p, m, "label cm/a a=b")
-		good := state(p, m)
+		good, since := state(p, m), must(s.c.store.revision(p.ctx))
 		s.kubectl(p, m, "delete crd/widgets.example.com clusterrole/operator cm/b")
 
+		// After a pause, only `-A` is sure to list the ClusterRole.
+		roleKey, mapKey := "/clusterroles/operator", "/configmaps/"+m.namespace+"/b"
+		all := p.sternpost(s.c, fmt.Sprintf("history -A --since %d", since))
+		ofRole, ofMap := listedChanges(all, since, roleKey+"  deleted"), listedChanges(all, since, mapKey+"  deleted")
+		hasPaused := len(ofRole) == 1 && len(ofMap) == 1 && ofMap[0].pausedSince(ofRole[0])
+
 		words := ""
-		for _, key := range []string{"/configmaps/" + m.namespace + "/b", "/clusterroles/operator", "/widgets.example.com"} {
-			words = undoOf(p, m.namespace, key+"  deleted")
+		for _, key := range []string{mapKey, roleKey, "/widgets.example.com"} {
+			if key == roleKey && hasPaused {
+				words = ofRole[0].undo
+			} else {
+				words = undoOf(p, m.namespace, key+"  deleted")
+			}
 			undo(p, words)
 		}
 		p.await(requestLimit, "all objects are back after undo "+words, func() bool { return maps.Equal(good, state(p, m)) })
