@@ -207,6 +207,36 @@ async fn plaintext_that_was_kept_goes_at_the_next_compaction_and_the_log_says_so
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "the member that gets a compaction searches only its own history for plaintext, and decides for all"]
+async fn known_fault_kept_plaintext_goes_everywhere_although_the_compacting_member_has_dropped_it() {
+    // The first flag keeps Secrets as 0.8.0 does. The second drops one member's history, as a lack of space does.
+    let flags = ["--history-plaintext-secrets", "--history-retention=0"];
+    let mut fleet = Fleet::default();
+    for arguments in [&flags[..], &flags[..1], &flags[..1]] {
+        fleet.prepare("http", arguments).await;
+    }
+    fleet.start_initial_members().await;
+    fleet.roles().await;
+    let mut client = fleet.client(1).await;
+    let secret = replace(&mut client, SECRET, PASSWORD, "new").await;
+    compact_as_apiserver(&mut client).await;
+    fleet.get(0, SECRET).await;
+
+    for server in &mut fleet.servers {
+        server.kill();
+        flags.iter().for_each(|flag| server.take_back(flag));
+    }
+    fleet.start(&[0, 1, 2]).await;
+    fleet.put(0, "later", "1").await;
+    compact_as_apiserver(&mut fleet.client(0).await).await;
+
+    for (nth, server) in fleet.servers.iter().enumerate() {
+        fleet.get(nth, SECRET).await;
+        assert_eq!(value_at(server, SECRET, secret), None, "m{nth}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_gap_in_a_part_of_the_folder_spares_no_plaintext() {
     let mut server = Server::start(&["--history-plaintext-secrets"]).await;
     let mut client = connect(&server).await;

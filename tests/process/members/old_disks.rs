@@ -34,6 +34,29 @@ async fn a_disk_from_before_the_cluster_grew_never_serves_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a single node has no witness outside its directory, so an old copy looks like a restart"]
+async fn known_fault_an_old_copy_of_a_single_node_reuses_no_revision() {
+    async fn next_revision(fleet: &Fleet) -> i64 {
+        fleet.client(0).await.put("a", "1", None).await.unwrap().header().unwrap().revision()
+    }
+
+    let mut fleet = Fleet::default();
+    fleet.servers.push(Server::start(&[]).await);
+    next_revision(&fleet).await;
+    fleet.stop(0).await;
+    let old = fleet.copy_of(0);
+
+    fleet.start(&[0]).await;
+    let seen = next_revision(&fleet).await;
+    fleet.stop(0).await;
+
+    fleet.swap_in(0, &old);
+    fleet.start(&[0]).await;
+    let next = next_revision(&fleet).await;
+    assert!(next > seen, "revision {next} follows {seen}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_disk_finds_the_successors_of_its_peers() {
     let mut fleet = bootstrapped().await;
     fleet.await_voters(&[0, 1, 2]).await;

@@ -131,6 +131,37 @@ async fn an_edit_of_a_terminating_object_is_a_conflict_and_the_writes_of_its_del
 }
 
 #[tokio::test]
+async fn a_moment_restores_a_deleted_or_terminating_object_as_it_was_and_spares_a_living_one() {
+    let (server, mut client) = connected().await;
+    let keys = ["configmaps/a/gone", "configmaps/a/held", "configmaps/a/living"];
+    let to = write_all(&mut client, &keys.map(|key| object(key, "", r#","spec":1"#))).await;
+    write_all(&mut client, &keys.map(|key| object(key, "", r#","spec":2"#))).await;
+    let marked = |size: u8| object(keys[1], r#","deletionTimestamp":"then""#, &format!(r#","spec":{size}"#));
+    write_all(&mut client, &[deleted(keys[0]), marked(2), marked(3)]).await;
+
+    check(&server, &format!("-n a --to {to}"), 0, &["spec: 3 -> 1"]);
+    for (key, spec) in keys.into_iter().zip([1, 1, 2]) {
+        let stored = text(&mut client, key).await;
+        assert!(stored.contains(&format!(r#""spec":{spec}"#)) && !stored.contains("deletionTimestamp"), "{stored}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "the store does not record who wrote, so these writes look like one apply of two objects"]
+async fn known_fault_the_undo_of_a_mistake_spares_a_colleagues_write_with_the_same_tool_within_the_pause() {
+    let (server, mut client) = connected().await;
+    let [mistake, theirs] = ["configmaps/a/mistake", "configmaps/a/theirs"];
+    let since = write_all(&mut client, &[mistake, theirs].map(|key| written(key, "kubectl-create", 1))).await;
+    write_all(&mut client, &[mistake, theirs].map(|key| written(key, "kubectl-apply", 2))).await;
+
+    let told = server.run(&format!("history -n a --since {since}")).unwrap();
+    let below_the_mistake = told.lines().find(|line| line.starts_with("  sternpost undo ")).unwrap();
+    follow_advice(&server, below_the_mistake);
+    assert!(text(&mut client, mistake).await.contains(r#""spec":1"#), "{told}");
+    assert!(text(&mut client, theirs).await.contains(r#""spec":2"#), "{told}");
+}
+
+#[tokio::test]
 async fn every_listing_of_deletions_has_the_terminating_objects_in_their_place() {
     let (server, mut client) = connected().await;
     let keys = ["a", "b", "c", "d"].map(|name| format!("configmaps/n/{name}"));
