@@ -1,6 +1,7 @@
 //! The signals that ask the server to end.
 
 use std::fmt;
+use std::fs::File;
 use std::io;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 use tokio::signal::unix::{self, SignalKind};
+use tracing::info;
 
 /// A request to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +64,7 @@ impl Signals {
             flag::register_usize(number, Arc::clone(&last_code), signal.code().into())?;
             flag::register_conditional_shutdown(number, signal.code().into(), Arc::clone(&is_restarting))?;
         }
+        outlast_hangups()?;
 
         Ok(Signals {
             interrupt: unix::signal(SignalKind::interrupt())?,
@@ -88,4 +91,21 @@ impl Signals {
             else => std::future::pending().await,
         }
     }
+}
+
+/// At a terminal, SIGHUP says that the terminal has closed, and ends the server like any program. Without one, it comes
+/// from logrotate or from an operator who expects a reload, and must not cause an outage.
+fn outlast_hangups() -> io::Result<()> {
+    let has_terminal = File::open("/dev/tty").is_ok();
+    if has_terminal {
+        return Ok(());
+    }
+
+    let mut hangups = unix::signal(SignalKind::hangup())?;
+    tokio::spawn(async move {
+        while hangups.recv().await.is_some() {
+            info!("SIGHUP is ignored; certificates and the audit log are reopened when their files change");
+        }
+    });
+    Ok(())
 }

@@ -186,6 +186,28 @@ async fn a_keyspace_that_is_said_to_exist_is_not_created() {
     }
 }
 
+#[tokio::test]
+async fn a_server_without_a_terminal_outlasts_a_hangup() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let log = directory.path().join("log");
+    // A new session has no terminal, even if the tests run at one.
+    let mut command = Command::new("setsid");
+    command.arg(kit::support::program::program()).arg("--listen-client-urls=http://127.0.0.1:0");
+    command.current_dir(directory.path()).stderr(std::fs::File::create(&log).expect("a file"));
+    let mut server = Running { child: command.spawn().expect("it starts"), log };
+    let url = server.url().await;
+
+    kill_process(Pid::from_child(&server.child), Signal::HUP).expect("it is ours");
+    let begun = Instant::now();
+    while !server.log().contains("SIGHUP is ignored") {
+        let ended = server.child.try_wait().expect("it is ours");
+        assert!(ended.is_none() && begun.elapsed() < TIMEOUT, "{ended:?}\n{}", server.log());
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    assert_eq!(ask(&url, "GET", "/readyz").await.0, 200);
+    server.stop();
+}
+
 #[test]
 fn a_refused_start_names_the_file_and_the_next_step() {
     for (file, advice) in [("identity", "sternpost verify DIR"), ("displaced", "forbids a start")] {
