@@ -8,6 +8,7 @@ use archive::{
     RestoreRequest, TimelineId, TimelineParent,
 };
 use clap::{Args, value_parser};
+use jiff::ZonedDateTime;
 use rpc_state::backup::timeline_file::{self, TimelineRecord};
 use storage::dir::{Contents, blocks_restore, inspect};
 use storage::fs::RealFs;
@@ -34,7 +35,7 @@ pub(crate) struct RestoreArgs {
     /// Data directory to make: missing or empty
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    #[arg(long, value_name = "WHEN", value_parser = when::parse, help = AT, long_help = with_forms(AT))]
+    #[arg(long, value_name = "WHEN", value_parser = unambiguous_moment, help = AT, long_help = with_forms(AT))]
     #[arg(default_value = "now")]
     at: When,
     #[arg(long, value_name = "TIMELINE", value_parser = str::parse::<TimelineId>, help = TIMELINE_HELP)]
@@ -53,6 +54,15 @@ pub(crate) struct RestoreArgs {
     no_bump: bool,
     #[command(flatten)]
     member: MemberFlags,
+}
+
+/// A restore of the wrong day would lose a day of writes.
+fn unambiguous_moment(text: &str) -> Result<When, CommandError> {
+    let now = ZonedDateTime::now();
+    if when::has_doubtful_day(text, &now) {
+        return Err(CommandError::DoubtfulDay { now: now.strftime("%T %:z").to_string() });
+    }
+    Ok(when::parse(text)?)
 }
 
 pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {

@@ -17,6 +17,18 @@ pub fn parse(text: &str) -> Result<When, String> {
     parse_at(text, &ZonedDateTime::now()).ok_or_else(|| format!("not one of: {FORMS}"))
 }
 
+/// True for a time without a day that is nearer today, where it is still to come, than yesterday, which `parse` takes.
+/// The usual cause is another zone: at 08:30 UTC, `10:05` from a clock in Berlin would go back 22 hours.
+pub fn has_doubtful_day(text: &str, now: &ZonedDateTime) -> bool {
+    let (Some(When::TimeMs(taken_ms)), Some(When::TimeMs(today_ms))) =
+        (parse_at(text, now), parse_at(&format!("today {text}"), now))
+    else {
+        return false;
+    };
+    let now_ms = now.timestamp().as_millisecond().cast_unsigned();
+    today_ms.abs_diff(now_ms) < taken_ms.abs_diff(now_ms)
+}
+
 fn parse_at(text: &str, now: &ZonedDateTime) -> Option<When> {
     let typed = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let text = typed.to_ascii_lowercase();
@@ -167,6 +179,17 @@ mod tests {
             for at in 0..=text.len() {
                 assert_eq!(parse_at(&format!("{}é{}", &text[..at], &text[at..]), &now), None);
             }
+        }
+    }
+
+    #[test]
+    fn a_time_without_a_day_is_doubtful_if_it_comes_within_twelve_hours() {
+        let now = "2026-10-20T08:30:00Z".parse::<Timestamp>().unwrap().to_zoned_datetime(TimeZone::UTC);
+        for text in ["10:05", "8:30:01", "20:29", "10:05Z", "11:05 +02:00"] {
+            assert!(has_doubtful_day(text, &now), "{text}");
+        }
+        for text in ["0:10", "8:30", "23:50", "10:05 +02:00", "yesterday 10:05", "2026-10-19 10:05", "22h", "1005"] {
+            assert!(!has_doubtful_day(text, &now), "{text}");
         }
     }
 
