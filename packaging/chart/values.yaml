@@ -22,7 +22,7 @@ global:
 # The project publishes no image. Push the image of packaging/build to your own registry, and set `registry` and `repository`.
 # The default name only finds an image that was loaded into the node: the chart never pulls it, whatever `pullPolicy` says.
 image:
-  registry: ghcr.io
+  registry: localhost
   repository: sternpost/etcd
   # The default is the chart's appVersion. A digest replaces the tag.
   tag: ""

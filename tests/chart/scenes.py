@@ -42,6 +42,7 @@ REFUSED_VALUES = {
 PULL_POLICIES = {
     "image.tag=next": "Never",
     "image.pullPolicy=Always": "Never",
+    "image.registry=ghcr.io": "Never",
     "image.registry=docker.io": "Never",
     "image.registry=": "Never",
     "image.repository=ours/etcd": "IfNotPresent",
@@ -107,7 +108,7 @@ def values(kubelet):
     unknown = flags - set(re.findall(r"--([a-z-]+)", run(SERVER, "--help")))
     assert not unknown, unknown
     versions = dict(re.findall(r"(?m)^(sternpost|etcd API):? (\S+)", run(SERVER, "--version")))
-    assert container["image"] == f"ghcr.io/sternpost/etcd:{versions['etcd API']}-sternpost.{versions['sternpost']}"
+    assert container["image"] == f"localhost/sternpost/etcd:{versions['etcd API']}-sternpost.{versions['sternpost']}"
     passed("the variables and the image's tag fit the server")
 
     [members, *_] = objects["Job"]["spec"]["template"]["spec"]["containers"][0]["args"]

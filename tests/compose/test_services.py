@@ -111,7 +111,7 @@ def try_file(file, work):
     version, api = (
         line.split()[-1] for line in subprocess.check_output([SERVER, "--version"], text=True).splitlines()[:2]
     )
-    image = f"ghcr.io/sternpost/etcd:{api}-sternpost.{version}"
+    image = f"localhost/sternpost/etcd:{api}-sternpost.{version}"
     check(f"{file}: the image of this version", all(config["image"] == image for config in configs.values()))
     check(f"{file}: it is never pulled", all(config["pull_policy"] == "never" for config in configs.values()))
     awaited = {name for config in configs.values() for name in config.get("depends_on", {})}

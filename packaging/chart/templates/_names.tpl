@@ -61,9 +61,9 @@ annotations: {{- toYaml . | nindent 2 }}
 {{ $image.repository }}{{ if $image.digest }}@{{ $image.digest }}{{ else }}:{{ $image.tag | default .Chart.AppVersion }}{{ end }}
 {{- end }}
 
-{{- /* The project does not hold the name `sternpost` at these registries, so a stranger would supply the image. */ -}}
+{{- /* The default name is local. At the public registries, a stranger could register the name `sternpost`. */ -}}
 {{- define "sternpost.pullPolicy" -}}
-{{- $unpublished := regexMatch `^((ghcr|docker|index\.docker|registry-1\.docker)\.io/)?sternpost/` (include "sternpost.image" .) -}}
+{{- $unpublished := regexMatch `^(localhost/|(ghcr|docker|index\.docker|registry-1\.docker)\.io/)?sternpost/` (include "sternpost.image" .) -}}
 {{ ternary "Never" .Values.image.pullPolicy $unpublished }}
 {{- end }}
 
