@@ -89,6 +89,15 @@ impl KeyRange {
         }
     }
 
+    /// The lowest key above the range; `None` if it has no end.
+    pub(crate) fn exclusive_end(&self) -> Option<Bytes> {
+        match &self.end {
+            RangeEnd::SingleKey => Some([self.start.bytes().as_ref(), &[0]].concat().into()),
+            RangeEnd::Before(end) => Some(end.clone()),
+            RangeEnd::Open => None,
+        }
+    }
+
     /// True if no key can be in the range.
     pub fn is_empty(&self) -> bool {
         matches!(&self.end, RangeEnd::Before(end) if end <= self.start.bytes())

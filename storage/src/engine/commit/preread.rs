@@ -11,13 +11,11 @@ use crate::engine::commit::frames::refuse;
 use crate::engine::commit::own_frame::{OwnFrame, Preread};
 use crate::engine::queue::Queued;
 use crate::model::error::Error;
-use crate::model::permit::ToTheEnd;
 use crate::model::request::{CompareTarget, KeyRange, Op, Put, PutValue, RangeEnd, Txn};
 use crate::model::types::{LeaseId, RevisionPair};
 use crate::mvcc::apply::branches::Taken;
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::{State, permissions};
-use crate::mvcc::read::range::RangeReader;
 use crate::mvcc::read::{FoundVersion, PrereadVersions, Sources};
 
 /// The most versions that are kept for `apply`. It looks further ones up again.
@@ -172,14 +170,7 @@ impl RowReader<'_> {
     }
 
     fn visit(&self, range: &KeyRange, visit: &mut dyn FnMut(FoundVersion) -> Result<bool, Error>) -> Result<(), Error> {
-        let reader = RangeReader {
-            sources: self.sources,
-            at: RevisionPair::MAX,
-            current: self.state.applied.revision,
-            counts: None,
-            known: None,
-            permit: &ToTheEnd,
-        };
+        let reader = self.state.newest_reader(self.sources);
         reader.visit_in_chunks(range, RANGE_STEP, visit)
     }
 }

@@ -16,16 +16,14 @@ use crate::engine::shared::Shared;
 use crate::engine::space::{self, Admission, DiskCondition, Shortage};
 use crate::memtable::Bounds;
 use crate::model::error::Error;
-use crate::model::permit::ToTheEnd;
 use crate::model::request::Txn;
-use crate::model::types::{LeaseId, RevisionPair};
+use crate::model::types::LeaseId;
 use crate::mvcc::apply::State;
 use crate::mvcc::apply::branches::Branches;
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::deletion_cost::{DeletionCost, DeletionCounter};
 use crate::mvcc::apply::txn::{Effort, choose};
 use crate::mvcc::read::Sources;
-use crate::mvcc::read::range::RangeReader;
 use crate::wal::StoredFrame;
 
 /// The store during one decision of the planner.
@@ -129,14 +127,7 @@ impl Store for StoreView<'_> {
     }
 
     fn choose(&self, txn: &Txn, effort: &mut Effort) -> Result<Branches, Error> {
-        let reader = RangeReader {
-            sources: self.sources(),
-            at: RevisionPair::MAX,
-            current: self.state.applied.revision,
-            counts: None,
-            known: None,
-            permit: &ToTheEnd,
-        };
+        let reader = self.state.newest_reader(self.sources());
         choose(&reader, txn, effort)
     }
 

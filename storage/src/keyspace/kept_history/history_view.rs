@@ -14,7 +14,7 @@ use crate::model::error::Error;
 use crate::model::history::{HistoryGap, OldestRetained};
 use crate::model::permit::ReadPermit;
 use crate::model::reply::KeyValue;
-use crate::model::request::{At, Key, KeyRange, RangeEnd};
+use crate::model::request::{At, Key, KeyRange};
 use crate::model::types::{Revision, RevisionPair};
 use crate::mvcc::apply::time::StoreTime;
 use crate::mvcc::apply::txn::check_at;
@@ -224,7 +224,7 @@ impl HistoryView {
         limit: usize,
     ) -> Result<(Vec<PastVersion>, Option<Bytes>), Error> {
         self.check(at)?;
-        let end = end_of(range);
+        let end = range.exclusive_end();
 
         self.keyspace.while_open(|| {
             let last = RevisionPair::last_of(at);
@@ -301,7 +301,7 @@ impl HistoryView {
                 permit.go_on(if counts && is_new { key.len() + size_of::<(RevisionPair, Bytes)>() } else { 0 })
             };
             let start = range.start.bytes();
-            let end = end_of(range);
+            let end = range.exclusive_end();
             self.sources
                 .db
                 .each_version(start, end.as_deref(), &mut |key, version| meet(key, version.at, version.tombstone))?;
@@ -382,7 +382,7 @@ impl HistoryView {
     pub fn last_replaced(&self, range: &KeyRange, permit: &dyn ReadPermit) -> Result<Option<Revision>, Error> {
         self.keyspace.while_open(|| {
             let mut next = Some(range.start.bytes().clone());
-            let end = end_of(range);
+            let end = range.exclusive_end();
             let mut last = None;
             while let Some(start) = next {
                 permit.go_on(0)?;
@@ -402,13 +402,5 @@ impl HistoryView {
             }
             Ok(last)
         })
-    }
-}
-
-fn end_of(range: &KeyRange) -> Option<Bytes> {
-    match &range.end {
-        RangeEnd::SingleKey => Some([range.start.bytes().as_ref(), &[0]].concat().into()),
-        RangeEnd::Before(end) => Some(end.clone()),
-        RangeEnd::Open => None,
     }
 }

@@ -8,7 +8,7 @@ use crate::db::DbReader;
 use crate::keyspace::Keyspace;
 use crate::keyspace::handles::ServerHandle;
 use crate::model::error::Error;
-use crate::model::request::{KeyRange, RangeEnd};
+use crate::model::request::KeyRange;
 use crate::model::types::RevisionPair;
 
 /// A step ends with the key at which it has passed this many versions of the database file.
@@ -57,11 +57,7 @@ impl Keyspace {
     fn weigh_keys(&self, range: &KeyRange) -> Result<KeySizes, Error> {
         let sources = self.inner.shared.published().sources.clone();
         let start = range.start.bytes();
-        let end = match &range.end {
-            RangeEnd::SingleKey => Some(Bytes::from([start.as_ref(), &[0]].concat())),
-            RangeEnd::Before(end) => Some(end.clone()),
-            RangeEnd::Open => None,
-        };
+        let end = range.exclusive_end();
         let memtables: Vec<_> = sources
             .memtables()
             .map(|part| (part, part.scan(start, end.as_deref(), RevisionPair::MAX, STEP_MEMTABLE_KEYS)))

@@ -5,14 +5,12 @@
 use crate::memtable::lease_key_weight;
 use crate::model::change::Change;
 use crate::model::error::Error;
-use crate::model::permit::ToTheEnd;
 use crate::model::request::{DeleteRange, KeyRange, Op, RangeEnd};
-use crate::model::types::{LeaseId, Position, RevisionPair};
+use crate::model::types::{LeaseId, Position};
 use crate::mvcc::apply::State;
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::write::DELETION_STEP;
 use crate::mvcc::read::Sources;
-use crate::mvcc::read::range::RangeReader;
 
 /// The result of a count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,14 +101,7 @@ impl DeletionCounter<'_> {
 
     fn of_ranges(&self, deletions: &[&DeleteRange], bytes_max: usize) -> Result<DeletionCost, Error> {
         let has_previous = deletions.iter().any(|delete| delete.prev_kv);
-        let reader = RangeReader {
-            sources: self.sources,
-            at: RevisionPair::MAX,
-            current: self.state.applied.revision,
-            counts: None,
-            known: None,
-            permit: &ToTheEnd,
-        };
+        let reader = self.state.newest_reader(self.sources);
 
         let mut count = Count { keys: 0, bytes: 0, bytes_max };
         for range in union(deletions) {

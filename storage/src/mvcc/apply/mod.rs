@@ -33,13 +33,15 @@ use crate::memtable::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 use crate::model::access::{Access, AccessChange, AccessError};
 use crate::model::error::Error;
 use crate::model::history::HistoryGap;
+use crate::model::permit::ToTheEnd;
 use crate::model::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnReply};
 use crate::model::request::{AlarmKind, KeyRange};
-use crate::model::types::{Digest, LeaseId, MemberId, Position, Revision};
+use crate::model::types::{Digest, LeaseId, MemberId, Position, Revision, RevisionPair};
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::deferred_reads::{DeferredRead, DeferredReads};
 use crate::mvcc::apply::time::ClockCorrection;
 use crate::mvcc::read::Sources;
+use crate::mvcc::read::range::RangeReader;
 use crate::wal::TERM_WRITER;
 use crate::wal::frame::FrameHeader;
 
@@ -170,6 +172,12 @@ impl State {
         }
         effects.clock = self.take_time(sources, frame)?;
         Ok(true)
+    }
+
+    /// A reader that sees every applied change, published or not.
+    pub(crate) fn newest_reader<'a>(&self, sources: &'a Sources) -> RangeReader<'a> {
+        let current = self.applied.revision;
+        RangeReader { sources, at: RevisionPair::MAX, current, counts: None, known: None, permit: &ToTheEnd }
     }
 
     /// True if no other frame came between the planning of this frame and now. Only then are the branches valid that

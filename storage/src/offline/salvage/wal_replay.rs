@@ -13,14 +13,12 @@ use crate::engine::shared::Shared;
 use crate::keyspace::lifecycle::replay::{flush_between_deletions, freeze_active_memtable};
 use crate::memtable::Bounds;
 use crate::model::error::Error;
-use crate::model::permit::ToTheEnd;
 use crate::model::request::{Compare, Op, Put, Txn};
 use crate::model::types::{Revision, RevisionPair};
 use crate::mvcc::apply::branches::{Branches, Taken};
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::txn::{KEYS_PER_STEP, missing_key_meets, version_meets};
 use crate::mvcc::apply::{Effects, Incoming, State, permissions};
-use crate::mvcc::read::range::RangeReader;
 use crate::mvcc::read::{FoundVersion, Sources};
 use crate::wal::{READ_BYTES, Wal};
 
@@ -155,14 +153,7 @@ impl FrameReplay<'_> {
 
     /// One intact key that fails a condition decides the branch, whatever the lost fields of other keys were.
     fn evaluate(&self, compares: &[Compare]) -> Result<Verdict, Error> {
-        let reader = RangeReader {
-            sources: self.sources,
-            at: RevisionPair::MAX,
-            current: self.state.applied.revision,
-            counts: None,
-            known: None,
-            permit: &ToTheEnd,
-        };
+        let reader = self.state.newest_reader(self.sources);
 
         let mut first_hollow = None;
         for compare in compares {
