@@ -196,7 +196,8 @@ struct LookupCheck<'a> {
     kept_rows: Option<&'a ScannedRows>,
     /// The last row, unless it was looked up. Its key is empty then.
     unchecked: Row,
-    /// Where the last row ends in memory. The rows of one page are adjacent there, and those of two pages are not.
+    /// Where the last row ends in memory. The rows of one page are adjacent there, and those of two pages are not:
+    /// a page begins with a header, and `rows_behind` keeps the last row's page until it has read the next row.
     end: *const u8,
 }
 
@@ -575,5 +576,70 @@ impl DbReader {
             Ok(())
         })?;
         Ok((versions, totals))
+    }
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test may panic")]
+mod tests {
+    use redb::ReadableDatabase;
+
+    use super::*;
+
+    const PAGE_BYTES: usize = 4096;
+    const TABLE: TableId = TableId::Index;
+
+    /// The positions of the rows that a lookup misses, and whether `LookupCheck` reports any. It opens the file with
+    /// plain redb, because our own backend would refuse a changed page by its checksum.
+    fn missed_and_reported(path: &std::path::Path) -> (Vec<usize>, bool) {
+        let db = redb::ReadOnlyDatabase::open(path).unwrap();
+        let txn = db.begin_read().unwrap();
+        let open = || txn.open_table(TABLE.definition()).unwrap();
+        let table = open();
+        let rows: Vec<_> = table.iter().unwrap().map(Result::unwrap).collect();
+        let missed = (0..rows.len()).filter(|nth| table.get(rows[*nth].0.value()).unwrap().is_none()).collect();
+
+        let end = std::ptr::null();
+        let mut check = LookupCheck { table: TABLE, rows: open(), kept_rows: None, unchecked: Row::default(), end };
+        let checked = rows.iter().try_for_each(|(key, row)| check.pass(key.value(), row.value()));
+        (missed, checked.and_then(|()| check.end_page()).is_err())
+    }
+
+    #[test]
+    fn a_branch_that_hides_only_the_first_or_the_last_row_of_a_page_is_noticed() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("rows.redb");
+        let db = redb::Database::create(&path).unwrap();
+        let txn = db.begin_write().unwrap();
+        let mut table = txn.open_table(TABLE.definition()).unwrap();
+        for key in 0..200_u8 {
+            table.insert([b'k', key].as_slice(), [key; 100].as_slice()).unwrap();
+        }
+        drop(table);
+        txn.commit().unwrap();
+        drop(db);
+        assert_eq!(missed_and_reported(&path), (Vec::new(), false));
+
+        // The branch is the page of kind 2 whose keys are ours; `file/page.rs` has its layout.
+        let image = std::fs::read(&path).unwrap();
+        let keys_of = |start: usize| {
+            let count = usize::from(image[start + 2]);
+            let first = start + 8 + 24 * (count + 1) + 4 * count;
+            (first..first + 2 * count).step_by(2)
+        };
+        let branches = (0..image.len()).step_by(PAGE_BYTES).filter(|start| image[*start] == 2);
+        let keys: Vec<usize> = branches.flat_map(keys_of).filter(|at| image[*at] == b'k').collect();
+        assert!(keys.len() >= 4, "{keys:?}");
+
+        // A key in a branch is the last of the page on its left.
+        for at in keys {
+            let last = image[at + 1];
+            for (wrong, hidden) in [(last - 1, last), (last + 1, last + 1)] {
+                let mut changed = image.clone();
+                changed[at + 1] = wrong;
+                std::fs::write(&path, changed).unwrap();
+                assert_eq!(missed_and_reported(&path), (vec![usize::from(hidden)], true), "{last} as {wrong}");
+            }
+        }
     }
 }

@@ -41,10 +41,14 @@ impl DbReader {
     ) -> Result<Option<Vec<u8>>, Error> {
         let opened = self.open_table(table)?;
         let mut rows = MergedRows::new(&opened, self.kept_partition(table), start).in_table(table.name())?;
+        // A row's page stays in memory until the next row is read. So the next page cannot take its address, and the
+        // scrub can tell pages apart.
+        let mut previous = None;
         while let Some((key, row)) = rows.next().in_table(table.name())? {
             if !visit(key.value(), row.value())? {
                 return Ok(Some(key.value().to_vec()));
             }
+            drop(previous.replace(row));
         }
         Ok(None)
     }
