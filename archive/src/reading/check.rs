@@ -35,7 +35,7 @@ pub struct CheckReport {
 pub struct TimelineCheck {
     /// The findings.
     pub report: CheckReport,
-    /// The most bytes of the temporary files of that restore, and the bytes of its data directory.
+    /// The bytes of the temporary files of that restore, and of its data directory.
     pub restore_bytes: (u64, u64),
     /// True if the server has pruned even the newest state that was listed.
     pub is_outdated: bool,
@@ -112,7 +112,8 @@ pub fn check_timeline(
         let checked = if name.is_full() {
             // Only one full snapshot takes temporary space at a time.
             walk.last_full_snapshot = None;
-            reader.full_snapshot(name, progress).and_then(|snapshot| walk.check_full_snapshot(name, snapshot))
+            let downloaded = reader.full_snapshot(object, object.bytes, progress);
+            downloaded.and_then(|snapshot| walk.check_full_snapshot(name, snapshot))
         } else {
             progress(Progress::Downloaded(object.bytes));
             incrementals.next().map_or(Ok(()), |(_, incremental)| walk.check_incremental(name, incremental?))
@@ -210,12 +211,14 @@ impl TimelineWalk {
         let download = reader.download_rest(catalog, &plan, self.last_full_snapshot.take(), &|_| true, &mut |_| {})?;
         let temp_dir = reader.temporary_directory()?;
         let dir = temp_dir.path().join("data");
-        let restored = download.restore(&dir, 0, environment, &mut |_| {})?;
+        let restored =
+            download.restore(&dir, 0, environment, &mut |_| {}).map_err(|error| reader.blame_scratch(error))?;
         let mut options = Options::for_directory(environment.fs.as_ref(), &dir);
         options.ballast_bytes = 0;
         options.quota_bytes = None;
         options.caches_values = false;
-        let keyspace = Keyspace::open(&dir, options, environment.clone())?;
+        let keyspace =
+            Keyspace::open(&dir, options, environment.clone()).map_err(|error| reader.blame_scratch(error.into()))?;
         keyspace.verify()?;
         let found = KeySums::total_of(&keyspace, restored.revision)?;
         keyspace.close()?;
@@ -225,7 +228,7 @@ impl TimelineWalk {
                 "its restored keys differ from its objects",
             ));
         }
-        self.restore_bytes = (plan.temporary_bytes_max(), restored.import.size_bytes);
+        self.restore_bytes = (plan.bytes, restored.import.size_bytes);
         self.report.restored = Some((download.end(), restored.import.keys));
         Ok(())
     }

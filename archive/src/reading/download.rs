@@ -2,7 +2,7 @@
 //!
 //! The temporary files have no name, so not even a kill leaves decrypted data behind.
 
-use std::fs::{File, Permissions};
+use std::fs::Permissions;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use super::chain::Chain;
 use super::choice::{Moment, RestoreRequest, Route};
-use super::packed::{PackedFile, PackedWriter};
+use super::packed::{PackedFile, PackedWriter, Packing};
 use super::prefetch::IncrementalDownloads;
 use crate::bucket::{Bucket, TimelinePart};
 use crate::catalog::{Catalog, StoredObject, TimelineObjects};
@@ -27,6 +27,8 @@ use crate::format::point::Point;
 use crate::format::timeline::TimelineId;
 
 const BUFFER_BYTES: usize = 256 << 10;
+/// The next step if `scratch` does not do.
+const SCRATCH_ADVICE: &str = "name another volume with TMPDIR, or with --temp-dir of `backup restore`";
 
 /// How far a long call has come.
 #[derive(Clone, Copy, Debug)]
@@ -76,18 +78,13 @@ pub struct Download {
 pub struct RestorePlan {
     choice: RestoreRequest,
     timeline: TimelineObjects,
-    /// The size of the full snapshot and its incrementals. The temporary files take at least about as much.
+    /// The size of the full snapshot and its incrementals. The temporary files take about as much, or more if space is ample.
     pub bytes: u64,
     /// The size of the full snapshot.
     pub full_bytes: u64,
 }
 
 impl RestorePlan {
-    /// The most space of the temporary files. Their compression is faster than the backup's, and may be weaker.
-    pub fn temporary_bytes_max(&self) -> u64 {
-        self.bytes.saturating_mul(2)
-    }
-
     /// Chooses the timeline, and lists the part of it that has the moment. Errors: `Refused` if the backup lacks the
     /// moment; `Bucket`.
     pub fn of(bucket: &Bucket, catalog: &Catalog, choice: &RestoreRequest) -> Result<RestorePlan, ArchiveError> {
@@ -155,7 +152,6 @@ impl Reader<'_> {
         is_wanted: &dyn Fn(&[u8]) -> bool,
         progress: &mut dyn FnMut(Progress<'_>),
     ) -> Result<Download, ArchiveError> {
-        self.check_space(plan.full_bytes)?;
         self.download_rest(catalog, plan, None, is_wanted, progress)
     }
 
@@ -193,15 +189,8 @@ impl Reader<'_> {
         Ok(Download { timeline: route.timeline.id, notes, has_later, snapshot, chain, spool, spooled_lens })
     }
 
-    fn check_space(&self, bytes: u64) -> Result<(), ArchiveError> {
-        match RealFs.volume(self.scratch).map_err(|error| self.scratch_failure(&error))?.free {
-            free if free < bytes => Err(ArchiveError::Refused(format!(
-                "the full snapshot needs at least {bytes} bytes of temporary space, and {} has {free} bytes free; \
-                 set TMPDIR to a larger volume",
-                self.scratch.display()
-            ))),
-            _ => Ok(()),
-        }
+    fn free_bytes(&self) -> Result<u64, ArchiveError> {
+        RealFs.volume(self.scratch).map(|volume| volume.free).map_err(|error| self.scratch_failure(&error))
     }
 
     /// Also returns the error of the preferred full snapshot, if an earlier one replaces it.
@@ -215,15 +204,16 @@ impl Reader<'_> {
         let mut notes = route.notes.clone();
         let mut first_error = None;
         for full_snapshot in &route.full_snapshots {
-            progress(Progress::Begins { full: &full_snapshot.name, bytes: route.bytes_from(full_snapshot) });
+            let bytes = route.bytes_from(full_snapshot);
+            progress(Progress::Begins { full: &full_snapshot.name, bytes });
             let downloaded = match at_hand.take().filter(|(name, _)| *name == full_snapshot.name) {
                 Some((_, snapshot)) => Ok(snapshot),
-                None => self.full_snapshot(&full_snapshot.name, progress),
+                None => self.full_snapshot(full_snapshot, bytes, progress),
             };
             match downloaded {
                 Ok(snapshot) => {
                     let chain = Chain::of_full_snapshot(&full_snapshot.name, &snapshot);
-                    let spool = PackedWriter::new(self.temporary_file()?);
+                    let spool = self.temporary_file(bytes)?;
                     return Ok((
                         Joining { notes, snapshot, chain, spool, spooled_lens: Vec::new(), is_wanted },
                         first_error,
@@ -239,16 +229,26 @@ impl Reader<'_> {
         Err(first_error.expect("a route has a full"))
     }
 
-    /// Downloads a full snapshot, and checks all of it.
+    /// Downloads a full snapshot, and checks all of it. `download_bytes` includes the incrementals that will follow.
     pub(super) fn full_snapshot(
         &self,
-        name: &ObjectName,
+        StoredObject { name, bytes }: &StoredObject,
+        download_bytes: u64,
         progress: &mut dyn FnMut(Progress<'_>),
     ) -> Result<SnapshotFile, ArchiveError> {
+        let free = self.free_bytes()?;
+        if free < *bytes {
+            return Err(ArchiveError::Refused(format!(
+                "the full snapshot needs {bytes} bytes of temporary space, and {} has {free} bytes free; \
+                 {SCRATCH_ADVICE}",
+                self.scratch.display()
+            )));
+        }
+
         let (counted, arrived) = std::sync::mpsc::channel();
         let input = Box::new(CountedInput { input: self.bucket.get(name)?, counted });
         let mut contents = envelope::open(name, input, self.identities)?;
-        let mut file = PackedWriter::new(self.temporary_file()?);
+        let mut file = self.temporary_file(download_bytes)?;
         let mut buffer = vec![0; BUFFER_BYTES];
         while let len @ 1.. = contents.read(&mut buffer).map_err(|error| ArchiveError::of_reading(name, error))? {
             file.write_all(buffer.split_at(len).0).map_err(|error| self.scratch_failure(&error))?;
@@ -359,12 +359,24 @@ impl Reader<'_> {
         builder.tempdir_in(self.scratch).map_err(|error| self.scratch_failure(&error))
     }
 
-    fn temporary_file(&self) -> Result<File, ArchiveError> {
-        tempfile::tempfile_in(self.scratch).map_err(|error| self.scratch_failure(&error))
+    /// Adds the directory and the next step to the error of a restore into `temporary_directory`, if its disk failed.
+    pub fn blame_scratch(&self, error: ArchiveError) -> ArchiveError {
+        match error {
+            ArchiveError::Storage(error @ (storage::Error::Io { .. } | storage::Error::NoSpace)) => {
+                self.scratch_failure(&error)
+            }
+            other => other,
+        }
     }
 
-    fn scratch_failure(&self, error: &io::Error) -> ArchiveError {
-        ArchiveError::Refused(format!("cannot write a temporary file in {}: {error}", self.scratch.display()))
+    fn temporary_file(&self, download_bytes: u64) -> Result<PackedWriter, ArchiveError> {
+        let file = tempfile::tempfile_in(self.scratch).map_err(|error| self.scratch_failure(&error))?;
+        Ok(PackedWriter::new(file, Packing::within(self.free_bytes()?, download_bytes)))
+    }
+
+    fn scratch_failure(&self, error: &dyn std::error::Error) -> ArchiveError {
+        let scratch = self.scratch.display();
+        ArchiveError::Refused(format!("cannot write a temporary file in {scratch}: {error}; {SCRATCH_ADVICE}"))
     }
 }
 

@@ -1,30 +1,69 @@
-//! A temporary file that is compressed in blocks, so that a restore needs little more space than it downloads.
+//! A temporary file that is compressed in blocks, so that a restore needs about as much space as it downloads.
 //!
-//! A restore reads the file three times. So the blocks are in LZ4, which is several times as fast as the backup's gzip.
+//! A restore reads the file three times. LZ4 is several times as fast for that as the backup's deflate, but takes twice
+//! the space for hexadecimal text. So it is used only on a volume with ample space.
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex, PoisonError};
+
+use flate2::Compression;
+use flate2::bufread::{DeflateDecoder, DeflateEncoder};
 
 const BLOCK_BYTES: usize = 128 << 10;
 /// A snapshot is read along a tree, so its upper pages and a few leaves are in use at once.
 const CACHED_BLOCKS: usize = 32;
-/// The block that does not compress grows by a few bytes.
-const PACKED_BYTES_MAX: usize = 2 * BLOCK_BYTES;
+/// A volume has ample space from this many times the download on. The restored data may need it too.
+const AMPLE_FACTOR: u64 = 16;
+
+/// The compression of the blocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Packing {
+    Lz4,
+    Deflate,
+}
+
+impl Packing {
+    /// The choice for a download of `bytes`, on a volume with `free` bytes.
+    pub(super) fn within(free: u64, bytes: u64) -> Packing {
+        if free / AMPLE_FACTOR >= bytes { Packing::Lz4 } else { Packing::Deflate }
+    }
+
+    fn pack(self, block: &[u8]) -> io::Result<Vec<u8>> {
+        match self {
+            Packing::Lz4 => Ok(lz4_flex::block::compress(block)),
+            Packing::Deflate => read_block(DeflateEncoder::new(block, Compression::fast())),
+        }
+    }
+
+    fn unpack(self, packed: &[u8]) -> io::Result<Vec<u8>> {
+        match self {
+            Packing::Lz4 => {
+                lz4_flex::block::decompress(packed, BLOCK_BYTES).map_err(|error| io::Error::other(error.to_string()))
+            }
+            Packing::Deflate => read_block(DeflateDecoder::new(packed)),
+        }
+    }
+}
+
+fn read_block(mut input: impl Read) -> io::Result<Vec<u8>> {
+    let mut block = Vec::with_capacity(BLOCK_BYTES);
+    input.read_to_end(&mut block).map(|_| block)
+}
 
 /// Appends to a packed file.
 pub(super) struct PackedWriter {
     packed: PackedFile,
     block: Vec<u8>,
-    output: Vec<u8>,
 }
 
 /// Memory: 4 MiB, and 16 bytes for each block.
 #[derive(Debug)]
 pub(super) struct PackedFile {
     file: File,
+    packing: Packing,
     /// Where each block ends in `file`, and the CRC-32 of its bytes there.
     ends: Vec<(u64, u32)>,
     len: u64,
@@ -33,11 +72,10 @@ pub(super) struct PackedFile {
 }
 
 impl PackedWriter {
-    pub(super) fn new(file: File) -> PackedWriter {
+    pub(super) fn new(file: File, packing: Packing) -> PackedWriter {
         PackedWriter {
-            packed: PackedFile { file, ends: Vec::new(), len: 0, cache: Mutex::default() },
+            packed: PackedFile { file, packing, ends: Vec::new(), len: 0, cache: Mutex::default() },
             block: Vec::with_capacity(BLOCK_BYTES),
-            output: vec![0; PACKED_BYTES_MAX],
         }
     }
 
@@ -51,13 +89,11 @@ impl PackedWriter {
     }
 
     fn write_block(&mut self) -> io::Result<()> {
-        let len =
-            lz4_flex::block::compress_into(&self.block, &mut self.output).expect("the output has room for any block");
-        let (output, _) = self.output.split_at(len);
+        let output = self.packed.packing.pack(&self.block)?;
+        self.packed.file.write_all(&output)?;
 
-        self.packed.file.write_all(output)?;
         let start = self.packed.ends.last().map_or(0, |(end, _)| *end);
-        self.packed.ends.push((start + len as u64, crc32fast::hash(output)));
+        self.packed.ends.push((start + output.len() as u64, crc32fast::hash(&output)));
         self.block.clear();
         Ok(())
     }
@@ -100,7 +136,7 @@ impl PackedFile {
         if crc32fast::hash(&packed) != checksum {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "a temporary file has changed"));
         }
-        lz4_flex::block::decompress(&packed, BLOCK_BYTES).map_err(|error| io::Error::other(error.to_string()))
+        self.packing.unpack(&packed)
     }
 }
 
@@ -150,7 +186,7 @@ mod tests {
     #[test]
     fn a_changed_byte_is_noticed() {
         let file = tempfile::tempfile().expect("a file");
-        let mut writer = PackedWriter::new(file.try_clone().expect("a second handle"));
+        let mut writer = PackedWriter::new(file.try_clone().expect("a second handle"), Packing::Lz4);
         writer.write_all(b"too short to be compressed").expect("it has room");
         let packed = writer.finish().expect("it has room");
         file.write_all_at(b"?", 10).expect("it has room");
@@ -158,11 +194,27 @@ mod tests {
     }
 
     #[test]
+    fn hexadecimal_text_fits_wherever_its_download_does() {
+        let mut rng = Rng::new(seed());
+        let text: Vec<u8> = (0..65_536).flat_map(|_| format!("{:016x}", rng.number()).into_bytes()).collect();
+        let gzip = read_block(flate2::bufread::GzEncoder::new(text.as_slice(), Compression::fast()));
+        let download = gzip.expect("it is in memory").len() as u64;
+
+        for free in [download + download / 20, download * 3 / 2, download * AMPLE_FACTOR] {
+            let mut writer = PackedWriter::new(tempfile::tempfile().expect("a file"), Packing::within(free, download));
+            writer.write_all(&text).expect("it has room");
+            let taken = writer.finish().and_then(|packed| packed.allocated_bytes()).expect("it has room");
+            assert!(taken <= free, "{taken} of {free}");
+        }
+    }
+
+    #[test]
     fn any_range_reads_back_and_none_beyond_the_end() {
         let mut rng = Rng::new(seed());
-        for len in [0, 1, BLOCK_BYTES, 3 * BLOCK_BYTES + 7] {
+        let lens = [0, 1, BLOCK_BYTES, 3 * BLOCK_BYTES + 7];
+        for (len, packing) in lens.into_iter().flat_map(|len| [(len, Packing::Lz4), (len, Packing::Deflate)]) {
             let bytes: Vec<u8> = std::iter::repeat_with(|| rng.number().to_le_bytes()).flatten().take(len).collect();
-            let mut writer = PackedWriter::new(tempfile::tempfile().expect("a file"));
+            let mut writer = PackedWriter::new(tempfile::tempfile().expect("a file"), packing);
             writer.write_all(&bytes).expect("it has room");
             let packed = writer.finish().expect("it has room");
 

@@ -131,7 +131,7 @@ fn check_timeline(
     );
     let (temporary, data) = checked.restore_bytes;
     let need = restored
-        .map(|_| format!("  a restore needs {} for the data, and up to {} meanwhile", size(data), size(temporary)));
+        .map(|_| format!("  a restore needs {} for the data, and about {} meanwhile", size(data), size(temporary)));
     print_rows(report.faults.iter().map(|fault| format!("FAULT {fault}")).chain([summary]).chain(need));
     Ok(checked)
 }

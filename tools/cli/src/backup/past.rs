@@ -191,6 +191,7 @@ fn restore(reader: &Reader<'_>, download: &Download, need: &PastNeed) -> Result<
     open_temporary(temp_dir.path(), |dir, options, environment| {
         download.restore_history(dir, &|key| is_wanted(need, key), options, environment)
     })
+    .map_err(|error| reader.blame_scratch(error))
 }
 
 /// Lets `fill` make a data directory in `temp_dir`, and opens it.

@@ -13,20 +13,17 @@ const DATA_FACTOR: u64 = 4;
 pub(super) fn choose_directory(dir: &Path, chosen: Option<&Path>, plan: &RestorePlan) -> Result<PathBuf, ArchiveError> {
     let beside = dir.ancestors().find(|dir| dir.is_dir()).unwrap_or(Path::new("."));
     let free = |temp_dir: &Path| RealFs.volume(temp_dir).map(|volume| volume.free);
-    let most = plan.temporary_bytes_max();
-    let with_data = most.saturating_add(plan.full_bytes.saturating_mul(DATA_FACTOR));
+    let with_data = plan.bytes.saturating_add(plan.full_bytes.saturating_mul(DATA_FACTOR));
     let is_tight = free(beside).is_ok_and(|free| free < with_data);
 
     // The default of `$TMPDIR` is often memory, or a container's own small disk.
     let other = std::env::var_os("TMPDIR").map(PathBuf::from).filter(|_| is_tight);
-    let enough = most.min(free(beside).unwrap_or(0)).max(plan.bytes);
-    let other = other.filter(|other| free(other).is_ok_and(|free| free >= enough));
+    let other = other.filter(|other| free(other).is_ok_and(|free| free >= plan.bytes));
     let temp_dir = chosen.or(other.as_deref()).unwrap_or(beside);
-    // Most data needs far less than `most`, so only a restore without a chance is refused.
     match free(temp_dir) {
         Ok(free) if free >= plan.bytes => Ok(temp_dir.to_owned()),
         Ok(free) => Err(ArchiveError::Refused(format!(
-            "the restore needs {} to {most} bytes for temporary files, and {} has {free} bytes free; \
+            "the restore needs about {} bytes for temporary files, and {} has {free} bytes free; \
              name a larger volume with --temp-dir or TMPDIR",
             plan.bytes,
             temp_dir.display()
