@@ -94,7 +94,6 @@ impl MemtableData {
             marks: self.marks_where(|revision| revision > cut.applied.revision),
             forgotten: self.forgotten.iter().skip(cut.forgotten).cloned().collect(),
             cuts: later.map(shift).collect(),
-            replaced: self.replaced.clone(),
             ..MemtableData::default()
         };
 

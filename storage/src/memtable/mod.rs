@@ -96,7 +96,7 @@ pub(crate) struct MemtableData {
     pub(crate) page_bytes: u64,
     /// The estimated disk space that stays reserved for the memtable's deletions until they are flushed.
     pub(crate) reserved_bytes: u64,
-    /// The space of the versions that the changes have replaced or deleted.
+    /// The space of the versions that the changes have replaced or deleted. The parts of a split memtable lack it.
     pub(crate) replaced: replaced::ReplacedVersions,
     /// The estimated bytes of the memtable's frames in the WAL, including frames that changed nothing.
     pub(crate) log_bytes: usize,

@@ -77,7 +77,7 @@ impl Overview {
             limit_bytes: limit.bytes,
             is_limited_by_volume: limit.by_volume,
             old_revision_bytes: old_bytes.min(used_bytes.saturating_sub(history_bytes)),
-            is_counted: true,
+            is_counted: self.context.keyspace.maintenance().has_only_live_data(),
             history_bytes,
             history_retention_ms: milliseconds(retention),
             full_store,

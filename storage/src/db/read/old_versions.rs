@@ -108,10 +108,27 @@ impl DbReader {
     /// The bytes of all old versions, with their overhead. While compression is off they count as decoded, because the
     /// next defragmentation decodes them.
     pub(crate) fn old_bytes(&self) -> u64 {
-        let versions = self.changes_stored().saturating_sub(self.meta.sums.of(TableId::Index).rows);
         let compression = self.meta.compression;
         let saved = if compression.is_on { compression.bytes.saved() - self.saved_of_current() } else { 0 };
-        self.meta.totals.dead_bytes.saturating_sub(saved) + versions * VERSION_BYTES
+        self.meta.totals.dead_bytes.saturating_sub(saved) + self.old_overhead_bytes()
+    }
+
+    /// The least stored bytes of all old versions, together with current values of `replaced_bytes` before compression.
+    ///
+    /// Deltas are old versions. But the totals do not tell whose values are compressed, so these may be all of them.
+    pub(crate) fn old_bytes_min(&self, replaced_bytes: u64) -> u64 {
+        let deltas = self.meta.compression.bytes.deltas;
+        let whole = self.meta.totals.dead_bytes.saturating_sub(deltas.decoded) + replaced_bytes;
+        self.stored_bytes_min(whole) + deltas.steps + self.old_overhead_bytes()
+    }
+
+    /// The least stored bytes of values that are no deltas, and have `bytes` before compression.
+    pub(crate) fn stored_bytes_min(&self, bytes: u64) -> u64 {
+        bytes.saturating_sub(self.meta.compression.bytes.compressed.saved())
+    }
+
+    fn old_overhead_bytes(&self) -> u64 {
+        self.changes_stored().saturating_sub(self.meta.sums.of(TableId::Index).rows) * VERSION_BYTES
     }
 
     /// The stored bytes of the newest versions of the living keys.

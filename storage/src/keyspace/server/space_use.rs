@@ -44,8 +44,9 @@ impl MaintenanceHandle<'_> {
         space
     }
 
-    /// Estimates the bytes of replaced and deleted versions: those that await a compaction, and those that are
-    /// compacted but await a flush. It uses running sums, and touches no file.
+    /// Lower bounds for the bytes of replaced and deleted versions: those that are neither compacted in memory nor
+    /// counted as kept history, and those that are compacted but await a flush. It uses running sums, and touches no
+    /// file.
     pub fn old_version_bytes(self) -> (u64, u64) {
         let shared = &self.0.inner.shared;
         let head = shared.published();
@@ -56,20 +57,30 @@ impl MaintenanceHandle<'_> {
 
         let db = &sources.db;
         let flushed = db.applied().revision;
-        // A deletion also keeps its key's row in the index.
-        let in_file = db.old_bytes() + shared.db().deleted_bytes() / 2;
-        let in_file = if compacted < flushed { in_file.saturating_sub(history_bytes) } else { 0 };
-
-        // Replaced values are taken to be as well compressed as the others.
-        let uncompressed = u128::from(db.data_bytes() - db.old_data_bytes()).max(1);
-        let bytes_of = |space: VersionSpace| {
-            let stored = u128::from(space.compressible_bytes) * u128::from(db.current_bytes()) / uncompressed;
-            u64::try_from(stored).unwrap_or(space.compressible_bytes) + space.other_bytes
+        let replaced = |behind: Revision, upto: Revision| {
+            let parts = sources.memtables().map(|memtable| memtable.read().replaced.between(behind, upto));
+            parts.fold(VersionSpace::default(), |sum, part| VersionSpace {
+                compressible_bytes: sum.compressible_bytes + part.compressible_bytes,
+                other_bytes: sum.other_bytes + part.other_bytes,
+            })
         };
-        let [written, hidden, all] = [flushed, compacted.max(flushed), Revision(i64::MAX)].map(|revision| {
-            sources.memtables().map(|memtable| bytes_of(memtable.read().replaced.upto(revision))).sum::<u64>()
-        });
-        (in_file + all.saturating_sub(hidden), hidden.saturating_sub(written))
+        let hidden = replaced(flushed, compacted);
+        let visible = replaced(compacted.max(flushed), Revision(i64::MAX));
+
+        let in_file = if compacted < flushed {
+            // A deletion also keeps its key's row in the index.
+            let with_history = db.old_bytes_min(visible.compressible_bytes) + shared.db().deleted_bytes() / 2;
+            with_history.saturating_sub(history_bytes)
+        } else {
+            db.stored_bytes_min(visible.compressible_bytes)
+        };
+        (in_file + visible.other_bytes, db.stored_bytes_min(hidden.compressible_bytes) + hidden.other_bytes)
+    }
+
+    /// True if all changes are flushed, and no stored version is old. Only then the bounds are known to be exact.
+    pub fn has_only_live_data(self) -> bool {
+        let head = self.0.inner.shared.published();
+        head.unflushed_bytes() == 0 && head.sources.db.old_data_bytes() == 0
     }
 
     /// The figures of the puts that were refused since the last call, or that would be refused now.

@@ -138,11 +138,13 @@ impl<'a> RequestWriter<'a> {
     fn push(&self, change: Change, previous: Option<&FoundVersion>) {
         let mut active = self.sources.active.write();
         if let Some(previous) = previous {
+            let first = active.changes.first().map_or(RevisionPair::MAX, |first| first.at);
             let space = match previous {
-                FoundVersion::Memtables(previous) => VersionSpace::in_memtable(previous),
-                FoundVersion::Db(_) => VersionSpace::in_file(previous.key().len() + previous.numbers().value_len),
+                FoundVersion::Memtables(previous) if previous.at >= first => VersionSpace::in_memtable(previous),
+                _ => VersionSpace::in_file(previous.key().len(), previous.numbers().value_len),
             };
-            active.replaced.add(&change, space);
+            let weight = active.replaced.add(&change, space);
+            active.weight += weight;
         }
         active.push(change);
     }

@@ -40,6 +40,62 @@ fn the_space_of_old_versions_is_known_without_a_flush_or_a_walk() {
     assert_eq!(old_values(&keyspace), (3, 0));
 }
 
+/// The bytes of the old versions, by a flush and a walk of all changes.
+fn counted_old_bytes(keyspace: &Keyspace) -> u64 {
+    keyspace.flush().unwrap();
+    let mut behind = Revision::FIRST;
+    let mut bytes = 0;
+    while behind < keyspace.revision() {
+        let (more, reached) = keyspace.maintenance().bytes_replaced(behind, keyspace.revision()).unwrap();
+        assert!(reached > behind);
+        bytes += more;
+        behind = reached;
+    }
+    bytes
+}
+
+#[test]
+fn the_bounds_hold_for_a_mix_of_compressible_and_random_values() {
+    for (deleted, overwritten) in [("text/", "noise/"), ("noise/", "text/"), ("small/", "small/")] {
+        let options = Options { memtable_bytes: 16 << 20, memtable_changes: 10_000, ..small() };
+        let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
+        keyspace.compress_values(true).unwrap();
+        let mut rng = kit::Rng::new(1);
+        let mut fill = |prefix: &str| {
+            for nth in 0..40 {
+                let value = match prefix {
+                    "text/" => format!("line {nth:04} ").repeat(1000).into_bytes(),
+                    "noise/" => rng.bytes(10_000),
+                    _ => rng.bytes(20),
+                };
+                keyspace.put(put(&format!("{prefix}{nth}"), value)).wait().unwrap();
+            }
+        };
+        // Background work only shrinks the old versions, so each figure is read in the order that allows for it.
+        let check = || {
+            let used = || keyspace.maintenance().space_use().used_bytes;
+            let live_max = used() - keyspace.maintenance().old_version_bytes().0;
+            assert!(!keyspace.maintenance().has_only_live_data());
+
+            let old = counted_old_bytes(&keyspace);
+            let live = used().saturating_sub(old);
+            assert!(live <= live_max + live / 20, "{live} are live, not at most {live_max}, without {deleted}");
+            let old_min = keyspace.maintenance().old_version_bytes().0;
+            assert!((1..=old).contains(&old_min), "{old} are old, not at least {old_min}, without {deleted}");
+        };
+
+        ["text/", "noise/", "small/"].into_iter().for_each(&mut fill);
+        keyspace.flush().unwrap();
+        assert!(keyspace.maintenance().has_only_live_data());
+
+        keyspace.delete_range(DeleteRange { range: KeyRange::prefix(key(deleted)), prev_kv: false }).wait().unwrap();
+        check();
+        fill(overwritten);
+        fill(overwritten);
+        check();
+    }
+}
+
 /// The revision pairs of the hashed records, in order.
 fn hashed(keyspace: &Keyspace, revision: Revision, compacted: Revision) -> Result<Vec<RevisionPair>, Error> {
     let number = |bytes: &[u8]| i64::from_be_bytes(*bytes.first_chunk().unwrap());

@@ -141,7 +141,9 @@ struct SpaceNotes {
 impl SpaceNotes {
     async fn print_new(&mut self, client: &Client) {
         let Some(space) = space(client).await else { return };
-        let share = |bytes: u64| format!("{} of the {} in use", size::text(bytes), size::text(space.used_bytes));
+        let at_least = if space.is_counted { "" } else { "at least " };
+        let share =
+            |bytes: u64| format!("{at_least}{} of the {} in use", size::text(bytes), size::text(space.used_bytes));
 
         if !self.old_revisions && is_notable(space.old_revision_bytes, &space) {
             self.old_revisions = true;

@@ -79,14 +79,12 @@ fn space(report: &StoreReport) -> Vec<Vec<String>> {
     let percent = space.used_bytes.saturating_mul(100) / space.limit_bytes.max(1);
     let [used, most] = [space.used_bytes, space.limit_bytes].map(size::text);
     let [at_most, at_least] = if space.is_counted { ["", ""] } else { ["at most ", "at least "] };
+    let history = format!("{at_least}{}", size::text(space.history_bytes));
     vec![
         fact("space", format!("{used} in use, {percent} % of the {most} that {limit} allows; {on_disk} on disk")),
         fact("  live data", format!("{at_most}{}", size::text(live_bytes(space)))),
         fact("  old revisions", format!("{at_least}{}", size::text(space.old_revision_bytes))),
-        fact(
-            "  kept history",
-            if space.history_retention_ms == 0 { "off".to_owned() } else { size::text(space.history_bytes) },
-        ),
+        fact("  kept history", if space.history_retention_ms == 0 { "off".to_owned() } else { history }),
     ]
 }
 
