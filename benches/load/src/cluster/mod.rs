@@ -266,10 +266,13 @@ async fn run_and_check(
         file.append(&tally.timeline.csv(&store.name, &tally.phases))?;
     }
     if let Some(round) = round {
-        round.append(&run, &usage, figures, &outcome)?;
+        round.append(&run, &usage, lasted, figures, &outcome)?;
     }
     drop(run);
-    store.stop_all().await?;
+    // A server that has broken down may need minutes to stop in order. Dropping the store kills it.
+    if outcome.is_ok() {
+        store.stop_all().await?;
+    }
     Ok((!passed).then(|| store.name.clone()))
 }
 

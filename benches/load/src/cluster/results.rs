@@ -1,6 +1,7 @@
 //! A run of the workload as one round of a row, for the tables.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use crate::Failure;
 use crate::bench::figures::{Figures, record_latencies, set_figure};
@@ -51,11 +52,15 @@ impl OpenRound {
         &self,
         run: &Run,
         usage: &UsageLog,
+        lasted: Duration,
         figures: Figures,
         outcome: &Result<(), Failure>,
     ) -> Result<(), Failure> {
         match (outcome, lost_and_invented_events(run)) {
-            (Err(failure), _) => self.append_failure(&failure.to_string()),
+            (Err(failure), _) => {
+                let (seconds, heap_mib) = (lasted.as_secs(), usage.heap_kib_max() >> 10);
+                self.append_failure(&format!("after {seconds} s, with a heap of up to {heap_mib} MiB: {failure}"))
+            }
             (Ok(()), (0, 0)) => self.append_figures(figures, usage.counts_by),
             (Ok(()), (lost, invented)) => {
                 self.append_failure(&format!("{lost} lost events, {invented} without a write"))
