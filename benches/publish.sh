@@ -80,7 +80,9 @@ measure_cluster() {
     local options etcd_options
     cluster_options "${1#cluster-}"
     step "$1-sternpost" cluster "${options[@]}" --servers sternpost --row "$1"
-    step "$1-etcd-apart" cluster "${options[@]}" "${etcd_options[@]}" --servers etcd-apart --row "$1"
+    if [ "$with_etcd" = yes ]; then
+        step "$1-etcd-apart" cluster "${options[@]}" "${etcd_options[@]}" --servers etcd-apart --row "$1"
+    fi
 }
 
 # Three rounds, each of which begins with the other server. The disk has the size that `large` needs: writing a larger one
@@ -113,9 +115,13 @@ measure_row() {
     esac
 }
 
-# Keeps the results of the rows that were not measured.
+# Keeps the results of the rows that were not measured. The clusters make one headline, so those of other commits go together.
 replace_results() {
     grep --only-matching --no-filename '"row":"[^"]*"' "${finished[@]}" >"$steps/rows"
+    if grep --quiet '"cluster-' "$steps/rows"; then
+        grep --invert-match "\"commit\":\"${commit:0:12}" benches/results.jsonl |
+            grep --only-matching '"row":"cluster-[0-9]*"' >>"$steps/rows" || [ $? -eq 1 ]
+    fi
     grep --invert-match --fixed-strings --file "$steps/rows" benches/results.jsonl >"$steps/merged" || [ $? -eq 1 ]
     cat "${finished[@]}" >>"$steps/merged"
     mv "$steps/merged" benches/results.jsonl
@@ -128,15 +134,17 @@ replace_plot() {
     mv "$steps/latency.svg" benches/latency.svg
 }
 
-# publish [--packaged] [ROW...]
+# publish [--packaged] [--without-etcd] [ROW...]
 publish() {
-    local place=$target/publish/place rows=() finished=() argument row commit steps
+    local place=$target/publish/place rows=() finished=() with_etcd=yes argument row commit steps
     export BENCH_BUILD=plain BENCH_RUN
     for argument; do
         if [ "$argument" = --packaged ]; then
             BENCH_BUILD=packaged
-        elif [[ " ${published_rows[*]} " != *" $argument "* ]]; then
-            fail "$argument is neither --packaged nor one of: ${published_rows[*]}"
+        elif [ "$argument" = --without-etcd ]; then
+            with_etcd=no
+        elif [[ " ${published_rows[*]} " != *" $argument "* && ! $argument =~ ^cluster-[1-9][0-9]*$ ]]; then
+            fail "$argument is not --packaged, --without-etcd, cluster-NODES or one of: ${published_rows[*]}"
         elif [[ " ${rows[*]} " != *" $argument "* ]]; then
             rows+=("$argument")
         fi

@@ -1,4 +1,4 @@
-//! Renders the newest run of each row: the whole table for `benches/README.md`, and a part of it for the README.
+//! Renders the newest run of each row: the whole table for `benches/README.md`, and the headline for the README.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -6,16 +6,24 @@ use std::path::{Path, PathBuf};
 
 use crate::Failure;
 use crate::bench::record::{self, Record};
-use crate::bench::table_lines::{Line, Role, SECTIONS, Section};
+use crate::bench::table_lines::{CLUSTER, HEADLINE_NODES, Line, Role, SECTIONS, Section};
+use crate::calls::CallsMean;
 
 const BEGIN: &str = "<!-- measured -->";
 const END: &str = "<!-- end of measured -->";
+/// A cluster is held if the p99 of its writes and events stays below Kubernetes' objective for an API call.
+const HELD_P99_MS: f64 = 1000.0;
+/// Clusters use TLS, with which etcd is fastest as `etcd-apart`.
+const CLUSTER_SERVERS: [&str; 2] = ["sternpost", "etcd-apart"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// The results.
     #[arg(long, default_value = "benches/results.jsonl")]
     results: PathBuf,
+    /// The results of `load calls`, whose mean is a headline figure.
+    #[arg(long, default_value = "benches/calls.jsonl")]
+    calls: PathBuf,
     /// The page that gets the whole table, between two marks.
     #[arg(long, default_value = "benches/README.md")]
     page: PathBuf,
@@ -70,7 +78,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         print!("{}", comparison(&records));
         return Ok(());
     }
-    if SECTIONS.iter().all(|section| newest_rounds(&records, section.row).is_empty()) {
+    if sections(&records).iter().all(|section| newest_rounds(&records, section.row).is_empty()) {
         return Err(format!("{} has no row of the table", arguments.results.display()).into());
     }
     if arguments.print {
@@ -85,9 +93,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 /// Each page, and its whole text with its table.
 fn pages<'a>(records: &[Record], arguments: &'a Arguments) -> Result<[(&'a Path, String); 2], Failure> {
+    let calls = CallsMean::read(&arguments.calls)?;
     Ok([
         (&arguments.page, with_table(&arguments.page, &whole_table(records))?),
-        (&arguments.front_page, with_table(&arguments.front_page, &front_table(records))?),
+        (&arguments.front_page, with_table(&arguments.front_page, &front_table(records, calls.as_ref()))?),
     ])
 }
 
@@ -112,10 +121,22 @@ fn with_table(page: &Path, table: &str) -> Result<String, Failure> {
     Ok(format!("{before}{BEGIN}\n\n{table}\n{END}{after}"))
 }
 
+/// The rows `cluster-NODES` that have results, by their nodes.
+fn clusters(records: &[Record]) -> BTreeMap<u32, &str> {
+    let rows = records.iter().map(|record| record.row.as_str());
+    rows.filter_map(|row| Some((row.strip_prefix("cluster-")?.parse().ok()?, row))).collect()
+}
+
+fn sections(records: &[Record]) -> Vec<Section<'_>> {
+    let cluster = |row| Section { row, title: "all objects of so many nodes, on three members", lines: CLUSTER };
+    clusters(records).into_values().map(cluster).chain(SECTIONS.iter().copied()).collect()
+}
+
 fn whole_table(records: &[Record]) -> String {
+    let sections = sections(records);
     let mut text = String::from("| work | figure | Sternpost | etcd | kine | Sternpost ÷ etcd |\n");
     text += "|---|---|--:|--:|--:|--:|\n";
-    for section in SECTIONS {
+    for section in &sections {
         let measured = Measured::newest(records, section.row);
         let mut title = format!("`{}`: {}", section.row, section.title);
         for Line { figure, heading, role } in section.lines.iter().filter(|line| measured.shows(line.figure)) {
@@ -129,12 +150,11 @@ fn whole_table(records: &[Record]) -> String {
     }
 
     text += "\n";
-    for (origin, sections) in by_origin(records, SECTIONS.iter()) {
-        let rows = Vec::from_iter(sections.iter().map(|section| format!("`{}`", section.row)));
-        let rows = if rows.len() == SECTIONS.len() { "all rows".to_owned() } else { rows.join(", ") };
+    for (origin, rows) in rows_by_origin(records, &sections) {
+        let rows = if rows.len() == sections.len() { "all rows".to_owned() } else { rows.join(", ") };
         text += &format!("- {}, on {}: {rows}.\n", origin.program, origin.machine);
     }
-    for record in SECTIONS.iter().flat_map(|section| newest_rounds(records, section.row)) {
+    for record in sections.iter().flat_map(|section| newest_rounds(records, section.row)) {
         if let Some(reason) = &record.missing {
             text += &format!("- {} failed in `{}`: {reason}.\n", record.server, record.row);
         }
@@ -142,47 +162,56 @@ fn whole_table(records: &[Record]) -> String {
     text
 }
 
-/// Groups the sections that have results.
-fn by_origin<'a>(
-    records: &[Record],
-    sections: impl Iterator<Item = &'a Section>,
-) -> BTreeMap<RowOrigin, Vec<&'a Section>> {
-    let mut groups: BTreeMap<RowOrigin, Vec<&Section>> = BTreeMap::new();
+/// The names of the rows that have results, as code.
+fn rows_by_origin(records: &[Record], sections: &[Section<'_>]) -> BTreeMap<RowOrigin, Vec<String>> {
+    let mut groups: BTreeMap<RowOrigin, Vec<String>> = BTreeMap::new();
     for section in sections {
         for origin in BTreeSet::from_iter(newest_rounds(records, section.row).into_iter().map(RowOrigin::of)) {
-            groups.entry(origin).or_default().push(section);
+            groups.entry(origin).or_default().push(format!("`{}`", section.row));
         }
     }
     groups
 }
 
-/// The headlines, each with the direction that is better. Their commits and builds follow if they differ.
-fn front_table(records: &[Record]) -> String {
-    let mut text = String::from("| work | figure | better | Sternpost | etcd |\n|---|---|---|--:|--:|\n");
-    for section in SECTIONS {
-        let measured = Measured::newest(records, section.row);
-        let mut title = section.title;
-        for Line { figure, heading, .. } in
-            section.lines.iter().filter(|line| line.role == Role::Headline && measured.shows(line.figure))
-        {
-            let [ours, etcd] =
-                ["sternpost", measured.best_etcd(figure)].map(|server| measured.cell(server, figure, Summary::rounded));
-            let better = if is_better(figure, 1.0, 0.0) { "higher" } else { "lower" };
+/// The headline: two clusters, the largest that each server holds, and the mean of all calls.
+fn front_table(records: &[Record], calls: Option<&CallsMean>) -> String {
+    let mut text = String::from("| work | figure | Sternpost | etcd |\n|---|---|--:|--:|\n");
+    let clusters = clusters(records);
+    for (&nodes, row) in clusters.iter().filter(|(nodes, _)| HEADLINE_NODES.contains(nodes)) {
+        let measured = Measured::newest(records, row);
+        let mut title = format!("{} nodes", grouped(nodes.into(), 0));
+        for Line { figure, heading, .. } in CLUSTER.iter().filter(|line| line.role == Role::Headline) {
+            let [ours, etcd] = CLUSTER_SERVERS.map(|server| measured.cell(server, figure, Summary::rounded));
             let title = std::mem::take(&mut title);
-            text += &format!("| {title} | {heading} | {better} | {ours} | {etcd} |\n");
+            text += &format!("| {title} | {heading} | {ours} | {etcd} |\n");
         }
     }
 
-    let shown = SECTIONS.iter().filter(|section| section.lines.iter().any(|line| line.role == Role::Headline));
-    let origins = by_origin(records, shown);
-    if origins.len() > 1 {
-        text += "\n";
-        for (origin, sections) in origins {
-            let titles = Vec::from_iter(sections.iter().map(|section| section.title));
-            text += &format!("- {}: {}.\n", origin.program, titles.join("; "));
-        }
+    if !clusters.is_empty() {
+        let [ours, etcd] = CLUSTER_SERVERS.map(|server| largest_held(records, server));
+        text += &format!("| largest cluster held, of those tried | nodes | {ours} | {etcd} |\n");
+    }
+    if let Some(CallsMean { rows, keys, ratio, .. }) = calls {
+        let title = format!("{rows} kinds of call, one server, {} keys", grouped(*keys as f64, 0));
+        text += &format!("| {title} | relative CPU time, geometric mean | {ratio:.2} | 1.00 |\n");
     }
     text
+}
+
+/// The nodes of the last cluster before the first that a server does not hold.
+fn largest_held(records: &[Record], server: &str) -> String {
+    let mut held = None;
+    for (nodes, row) in clusters(records) {
+        let measured = Measured::newest(records, row);
+        let nodes = grouped(nodes.into(), 0);
+        let is_fast = |figure| measured.median(server, figure).is_some_and(|p99| p99 < HELD_P99_MS);
+        if is_fast("p99_ms") && is_fast("event_p99_ms") {
+            held = Some(nodes);
+        } else if newest_rounds(records, row).iter().any(|record| record.server == server) {
+            return held.unwrap_or_else(|| format!("below {nodes}"));
+        }
+    }
+    held.map(|nodes| format!("{nodes} or more")).unwrap_or_default()
 }
 
 /// All figures of all rows, with the ratios to `before` and to etcd at its best.
@@ -324,6 +353,7 @@ mod tests {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         Arguments {
             results: root.join("benches/results.jsonl"),
+            calls: root.join("benches/calls.jsonl"),
             page: root.join("benches/README.md"),
             front_page: root.join("README.md"),
             print: false,
@@ -356,18 +386,13 @@ mod tests {
         let records = record::read(&published().results).unwrap();
         for section in SECTIONS {
             let rounds = newest_rounds(&records, section.row);
-            // A cluster of real size needs a large machine, and the tables leave it out until it is measured.
-            let is_cluster = section.row.starts_with("cluster-");
-            if is_cluster && rounds.is_empty() {
-                continue;
-            }
             let origins = BTreeSet::from_iter(rounds.iter().copied().map(RowOrigin::of));
             assert_eq!(origins.len(), 1, "{}", section.row);
             assert!(rounds.iter().all(|record| record.build.is_some() && !record.commit.ends_with('+')));
 
             let of = |server: &str| rounds.iter().filter(|record| record.server == server).count();
-            // A search for the capacity has several steps, and repeats those that fail. A cluster runs for minutes.
-            let needed = if is_cluster || section.row.starts_with("capacity") { 1 } else { 3 };
+            // A search for the capacity has several steps, and repeats those that fail.
+            let needed = if section.row.starts_with("capacity") { 1 } else { 3 };
             assert!(rounds.iter().all(|record| of(&record.server) >= needed), "{}", section.row);
 
             let measured = Measured::newest(&records, section.row);
@@ -377,10 +402,28 @@ mod tests {
         }
     }
 
+    /// A cluster is a single run of several minutes, which a server may fail.
+    #[test]
+    fn the_headline_has_single_runs_of_one_commit_on_one_machine() {
+        let records = record::read(&published().results).unwrap();
+        let mut origins = CallsMean::read(&published().calls).unwrap().unwrap().origins;
+        for (nodes, row) in clusters(&records) {
+            let rounds = newest_rounds(&records, row);
+            origins.extend(rounds.iter().map(|record| (record.commit.clone(), record.machine.clone())));
+
+            let servers = Vec::from_iter(rounds.iter().map(|record| record.server.as_str()));
+            let is_alone = servers == ["sternpost"] && !HEADLINE_NODES.contains(&nodes);
+            assert!(servers == CLUSTER_SERVERS || is_alone, "{row}: {servers:?}");
+        }
+
+        assert_eq!(origins.len(), 1, "measure the clusters and the calls without a commit in between: {origins:?}");
+        assert!(origins.iter().all(|(commit, _)| !commit.ends_with('+')), "{origins:?}");
+    }
+
     #[test]
     fn each_published_rate_of_writes_includes_flushes() {
         let records = record::read(&published().results).unwrap();
-        let has_rate = |section: &&Section| section.lines.iter().any(|line| line.figure == "rate");
+        let has_rate = |section: &&Section<'_>| section.lines.iter().any(|line| line.figure == "rate");
 
         for section in SECTIONS.iter().filter(has_rate).filter(|section| !section.row.ends_with("-get")) {
             let flushes = Measured::newest(&records, section.row).figures.get(&("sternpost", "flushes")).copied();
@@ -400,15 +443,30 @@ mod tests {
     }
 
     #[test]
-    fn both_tables_name_the_build_of_each_row() {
-        let records = [("members-1000", "plain"), ("capacity", "packaged")].map(|(row, build)| Record {
-            row: row.to_owned(),
-            build: Some(build.to_owned()),
-            ..round("sternpost", Some(1.0))
-        });
+    fn the_whole_table_names_the_build_of_each_row() {
+        let record = Record { build: Some("packaged".to_owned()), ..round("sternpost", Some(1.0)) };
+        assert!(whole_table(&[record]).contains("- Commit c, packaged build, on m: `tls-cas`.\n"));
+    }
 
-        assert!(whole_table(&records).contains("- Commit c, plain build, on m: `members-1000`.\n"));
-        assert!(front_table(&records).contains("- Commit c, packaged build: Kubernetes on three members.\n"));
+    fn cluster(nodes: u32, server: &str, p99_ms: Option<f64>) -> Record {
+        let figures = p99_ms.into_iter().flat_map(|p99| ["p99_ms", "event_p99_ms"].map(|name| (name.to_owned(), p99)));
+        Record { row: format!("cluster-{nodes}"), figures: figures.collect(), ..round(server, p99_ms) }
+    }
+
+    #[test]
+    fn the_largest_cluster_held_precedes_the_first_that_is_slow_or_fails() {
+        let mut records = vec![
+            cluster(10_000, "sternpost", Some(40.0)),
+            cluster(10_000, "etcd-apart", None),
+            cluster(15_000, "sternpost", Some(900.0)),
+        ];
+        assert!(front_table(&records, None).contains("| nodes | 15,000 or more | below 10,000 |"));
+
+        records.extend([cluster(5000, "etcd-apart", Some(90.0)), cluster(20_000, "sternpost", Some(1100.0))]);
+        let table = front_table(&records, None);
+        assert!(table.contains("| nodes | 15,000 | 5,000 |"), "{table}");
+        assert!(table.contains("| 10,000 nodes | p99 of writes, ms | 40 | failed |"), "{table}");
+        assert!(!table.contains("20,000") && whole_table(&records).contains("`cluster-20000`"), "{table}");
     }
 
     #[test]
@@ -425,7 +483,7 @@ mod tests {
     fn the_pages_name_every_figure_in_which_etcd_is_ahead() {
         let records = record::read(&published().results).unwrap();
         let mut behind = Vec::new();
-        for section in SECTIONS {
+        for section in sections(&records) {
             let measured = Measured::newest(&records, section.row);
             for Line { figure, .. } in section.lines.iter().filter(|line| line.role != Role::Context) {
                 let pair = measured.pair(measured.best_etcd(figure), figure);

@@ -1,9 +1,10 @@
 //! The figures that the published table shows.
 
 /// The lines about one row.
-pub(super) struct Section {
+#[derive(Clone, Copy)]
+pub(super) struct Section<'a> {
     /// A row of `load bench`, or the name that `benches/run publish` gives to a run of the workload.
-    pub(super) row: &'static str,
+    pub(super) row: &'a str,
     pub(super) title: &'static str,
     pub(super) lines: &'static [Line],
 }
@@ -16,7 +17,7 @@ pub(super) struct Line {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// The README repeats it.
+    /// The README repeats it for the clusters of `HEADLINE_NODES`.
     Headline,
     Comparison,
     /// It qualifies another line, and no server is better or worse in it.
@@ -36,14 +37,16 @@ const fn context(figure: &'static str, heading: &'static str) -> Line {
 }
 
 const CAPACITY: &[Line] = &[
-    headline("held_nodes", "most nodes held"),
-    context("failed_nodes", "fewest nodes not held"),
-    context("cpu_us", "CPU µs per write at the load held"),
+    line("held_nodes", "highest rate held, in nodes that cause it"),
+    context("failed_nodes", "lowest rate not held"),
+    context("cpu_us", "CPU µs per write at the rate held"),
     context("generator_cores", "cores of the load generator"),
 ];
 
-/// The timetable of the workload, with all objects of a cluster.
-const CLUSTER: &[Line] = &[
+pub(super) const HEADLINE_NODES: [u32; 2] = [5000, 10_000];
+
+/// The timetable of the workload, with all objects of a cluster. Each row `cluster-NODES` has these lines.
+pub(super) const CLUSTER: &[Line] = &[
     headline("p99_ms", "p99 of writes, ms"),
     line("event_p99_ms", "p99 of events, ms"),
     line("longest_pause_ms", "longest pause of writes, ms"),
@@ -53,21 +56,20 @@ const CLUSTER: &[Line] = &[
 
 const RATE: &[Line] = &[line("rate", "requests/s"), line("cpu_us", "CPU µs per request")];
 
-pub(super) const SECTIONS: &[Section] = &[
-    Section { row: "cluster-5000", title: "5,000 nodes with 150,000 pods, on three members", lines: CLUSTER },
-    Section { row: "cluster-10000", title: "10,000 nodes with 300,000 pods, on three members", lines: CLUSTER },
-    Section { row: "capacity", title: "Kubernetes on three members", lines: CAPACITY },
-    Section { row: "capacity-single", title: "Kubernetes on a single server", lines: CAPACITY },
+/// The rows that follow the clusters.
+pub(super) const SECTIONS: &[Section<'static>] = &[
+    Section { row: "capacity", title: "rates of Kubernetes on three members", lines: CAPACITY },
+    Section { row: "capacity-single", title: "rates of Kubernetes on a single server", lines: CAPACITY },
     Section {
         row: "members-1000",
         title: "1,000 nodes on three members",
         lines: &[
             line("p50_ms", "median write, ms"),
-            headline("p99_ms", "p99 of writes, ms"),
+            line("p99_ms", "p99 of writes, ms"),
             line("max_ms", "slowest write, ms"),
             line("event_p99_ms", "p99 of events, ms"),
-            headline("cpu_us", "CPU µs per write"),
-            headline("written_bytes", "bytes written per write"),
+            line("cpu_us", "CPU µs per write"),
+            line("written_bytes", "bytes written per write"),
             line("heap_mib", "heap of the largest member, MiB"),
             line("list_cpu_s", "full list, CPU s"),
             line("snapshot_cpu_s", "snapshot, CPU s"),

@@ -23,6 +23,7 @@ use crate::Failure;
 use crate::bench::data_volume::DataVolume;
 use crate::bench::server::{Binaries, Kind};
 use crate::bench::{machine, record};
+pub(crate) use page::CallsMean;
 use results::{SuiteRun, TimedRow};
 use store::{History, Setup, Store};
 use suites::Suite;

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::Failure;
+use crate::bench::record;
 use crate::bench::server::Kind;
 use crate::bench::table::grouped;
 use crate::calls::results::{SuiteRun, TimedRow};
@@ -33,6 +34,38 @@ impl Column {
     fn title(self) -> String {
         format!("{}, {}", if self.through_follower { "through a follower" } else { "single server" }, self.size())
     }
+}
+
+/// The first line of the summary, which the README repeats: a single server at the smallest size, beside etcd.
+pub(crate) struct CallsMean {
+    pub(crate) rows: usize,
+    pub(crate) keys: u64,
+    pub(crate) ratio: f64,
+    /// The commits and machines of these rows.
+    #[cfg(test)]
+    pub(crate) origins: BTreeSet<(String, String)>,
+}
+
+impl CallsMean {
+    /// `None` if no such row has both servers. Errors: the results cannot be read.
+    pub(crate) fn read(results: &Path) -> Result<Option<CallsMean>, Failure> {
+        let mut runs: Vec<SuiteRun> = record::read(results)?;
+        let Some(column) = columns(&runs).into_iter().find(|column| !column.through_follower) else { return Ok(None) };
+        runs.retain(|run| Column::of(run) == column && run.suite.has_etcd());
+
+        let ratios = Vec::from_iter(lines(&runs).iter().filter_map(|line| line.ratio(column, Kind::Etcd)));
+        Ok((!ratios.is_empty()).then(|| CallsMean {
+            rows: ratios.len(),
+            keys: column.keys,
+            ratio: geometric_mean(&ratios),
+            #[cfg(test)]
+            origins: runs.iter().map(|run| (run.commit.clone(), run.machine.clone())).collect(),
+        }))
+    }
+}
+
+fn geometric_mean(ratios: &[f64]) -> f64 {
+    (ratios.iter().map(|ratio| ratio.ln()).sum::<f64>() / ratios.len() as f64).exp()
 }
 
 /// The results of one row.
@@ -124,7 +157,7 @@ pub(super) fn summary(runs: &[SuiteRun]) -> String {
                 continue;
             }
 
-            let mean = ratio_text((ratios.iter().map(|ratio| ratio.ln()).sum::<f64>() / ratios.len() as f64).exp());
+            let mean = ratio_text(geometric_mean(&ratios));
             let above = ratios.iter().filter(|ratio| **ratio > 1.0).count();
             let has_failed = |line: &&Line<'_>| {
                 [Kind::Sternpost, other]
@@ -278,7 +311,6 @@ fn ratio_text(ratio: f64) -> String {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::bench::record;
     use crate::calls::results::{self, Cost};
 
     /// A row without a time has failed.
