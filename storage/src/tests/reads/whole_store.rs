@@ -42,6 +42,8 @@ fn the_space_of_old_versions_is_known_without_a_flush_or_a_walk() {
 
 /// The bytes of the old versions, by a flush and a walk of all changes.
 fn counted_old_bytes(keyspace: &Keyspace) -> u64 {
+    // The walk leaves out the deletions of the newest revision.
+    keyspace.put(put(&format!("new at {}", keyspace.revision().0), Vec::new())).wait().unwrap();
     keyspace.flush().unwrap();
     let mut behind = Revision::FIRST;
     let mut bytes = 0;
