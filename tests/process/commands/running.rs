@@ -78,6 +78,26 @@ async fn by_default_a_compaction_leaves_no_history_and_speaks_of_none() {
 }
 
 #[tokio::test]
+async fn a_store_that_compresses_well_is_advised_to_compact_too() {
+    let (server, mut client) = connected(&[]).await;
+    let mut rng = Rng::new(kit::seed());
+    for (prefix, count) in [("junk/", 20), ("kept/", 20)] {
+        for index in 0..count {
+            client
+                .put(format!("{prefix}{index}"), [rng.bytes(20_000), vec![b' '; 80_000]].concat(), None)
+                .await
+                .unwrap();
+        }
+    }
+    assert_eq!(server.client_command("defrag").run().stderr, "");
+
+    check(&server, "del junk/ --prefix", "20\n");
+    let status = server.run("status").unwrap();
+    assert!(status.contains("Old revisions stay until `sternpost compact"), "{status}");
+    assert!(server.client_command("defrag").run().stderr.contains("run `sternpost compact"));
+}
+
+#[tokio::test]
 async fn the_messages_lead_out_of_a_full_store() {
     let (server, mut client) = connected(&["--quota-backend-bytes=4MiB"]).await;
     let mut rng = Rng::new(kit::seed());

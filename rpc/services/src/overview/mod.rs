@@ -72,11 +72,13 @@ impl Overview {
         } else {
             (space.used_bytes, space.history_bytes + compacted_bytes)
         };
+        let other_bytes = used_bytes.saturating_sub(history_bytes);
         pb::OverviewSpace {
             used_bytes,
             limit_bytes: limit.bytes,
             is_limited_by_volume: limit.by_volume,
-            old_revision_bytes: old_bytes.min(used_bytes.saturating_sub(history_bytes)),
+            old_revision_bytes: old_bytes.min(other_bytes),
+            old_revision_estimate: self.context.keyspace.maintenance().old_version_estimate().min(other_bytes),
             is_counted: self.context.keyspace.maintenance().has_only_live_data(),
             history_bytes,
             history_retention_ms: milliseconds(retention),

@@ -109,22 +109,28 @@ impl DbReader {
     /// next defragmentation decodes them.
     pub(crate) fn old_bytes(&self) -> u64 {
         let compression = self.meta.compression;
-        let saved = if compression.is_on { compression.bytes.saved() - self.saved_of_current() } else { 0 };
+        let saved =
+            if compression.is_on { compression.bytes.saved() - self.saved_of(self.meta.totals.live_bytes) } else { 0 };
         self.meta.totals.dead_bytes.saturating_sub(saved) + self.old_overhead_bytes()
     }
 
-    /// The least stored bytes of all old versions, together with current values of `replaced_bytes` before compression.
+    /// The stored bytes of all old versions, together with current values of `replaced_bytes` before compression.
     ///
-    /// Deltas are old versions. But the totals do not tell whose values are compressed, so these may be all of them.
-    pub(crate) fn old_bytes_min(&self, replaced_bytes: u64) -> u64 {
+    /// Deltas are old versions. But the totals do not tell whose values are compressed, so `stored_bytes` decides.
+    pub(crate) fn old_bytes_with(&self, replaced_bytes: u64, stored_bytes: impl Fn(&DbReader, u64) -> u64) -> u64 {
         let deltas = self.meta.compression.bytes.deltas;
         let whole = self.meta.totals.dead_bytes.saturating_sub(deltas.decoded) + replaced_bytes;
-        self.stored_bytes_min(whole) + deltas.steps + self.old_overhead_bytes()
+        stored_bytes(self, whole) + deltas.steps + self.old_overhead_bytes()
     }
 
     /// The least stored bytes of values that are no deltas, and have `bytes` before compression.
     pub(crate) fn stored_bytes_min(&self, bytes: u64) -> u64 {
         bytes.saturating_sub(self.meta.compression.bytes.compressed.saved())
+    }
+
+    /// The stored bytes of such values if they compress as well as all others.
+    pub(crate) fn stored_bytes_mean(&self, bytes: u64) -> u64 {
+        bytes.saturating_sub(self.saved_of(bytes))
     }
 
     fn old_overhead_bytes(&self) -> u64 {
@@ -133,15 +139,14 @@ impl DbReader {
 
     /// The stored bytes of the newest versions of the living keys.
     pub(crate) fn current_bytes(&self) -> u64 {
-        self.meta.totals.live_bytes.saturating_sub(self.saved_of_current())
+        self.stored_bytes_mean(self.meta.totals.live_bytes)
     }
 
-    /// An estimate: it takes current values to compress as well as the old ones that are no deltas.
-    fn saved_of_current(&self) -> u64 {
+    /// An estimate: it takes values of so many bytes to compress as well as all that are no deltas.
+    fn saved_of(&self, bytes: u64) -> u64 {
         let EncodedBytes { compressed, deltas } = self.meta.compression.bytes;
-        let current = self.meta.totals.live_bytes;
-        let whole = self.data_bytes().saturating_sub(deltas.decoded).max(current).max(1);
-        u64::try_from(u128::from(compressed.saved()) * u128::from(current) / u128::from(whole)).unwrap_or(0)
+        let whole = self.data_bytes().saturating_sub(deltas.decoded).max(bytes).max(1);
+        u64::try_from(u128::from(compressed.saved()) * u128::from(bytes) / u128::from(whole)).unwrap_or(0)
     }
 
     /// The number and the data bytes of the versions that `compacted` hides. Errors: `Io`, `Corrupt`.

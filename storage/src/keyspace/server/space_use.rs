@@ -2,6 +2,7 @@
 
 use storage_types::SpaceUse;
 
+use crate::db::DbReader;
 use crate::engine::space::COMPACTOR_KEY;
 use crate::keyspace::Keyspace;
 use crate::keyspace::handles::MaintenanceHandle;
@@ -48,6 +49,17 @@ impl MaintenanceHandle<'_> {
     /// counted as kept history, and those that are compacted but await a flush. It uses running sums, and touches no
     /// file.
     pub fn old_version_bytes(self) -> (u64, u64) {
+        self.old_versions(DbReader::stored_bytes_min)
+    }
+
+    /// An estimate in place of the first of those bounds, which is near 0 in a store that compresses well. It takes all
+    /// values to compress alike.
+    pub fn old_version_estimate(self) -> u64 {
+        self.old_versions(DbReader::stored_bytes_mean).0
+    }
+
+    /// `stored_bytes` says how many bytes the database file takes for values of a given length.
+    fn old_versions(self, stored_bytes: fn(&DbReader, u64) -> u64) -> (u64, u64) {
         let shared = &self.0.inner.shared;
         let head = shared.published();
         let sources = head.sources.clone();
@@ -69,12 +81,13 @@ impl MaintenanceHandle<'_> {
 
         let in_file = if compacted < flushed {
             // A deletion also keeps its key's row in the index.
-            let with_history = db.old_bytes_min(visible.compressible_bytes) + shared.db().deleted_bytes() / 2;
+            let with_history =
+                db.old_bytes_with(visible.compressible_bytes, stored_bytes) + shared.db().deleted_bytes() / 2;
             with_history.saturating_sub(history_bytes)
         } else {
-            db.stored_bytes_min(visible.compressible_bytes)
+            stored_bytes(db, visible.compressible_bytes)
         };
-        (in_file + visible.other_bytes, db.stored_bytes_min(hidden.compressible_bytes) + hidden.other_bytes)
+        (in_file + visible.other_bytes, stored_bytes(db, hidden.compressible_bytes) + hidden.other_bytes)
     }
 
     /// True if all changes are flushed, and no stored version is old. Only then the bounds are known to be exact.

@@ -9,7 +9,7 @@ use rpc_wire::status;
 use tokio::time::sleep;
 use tools_history_client::pb::{OverviewSpace, ResolveRequest, ResolveResponse};
 
-use super::{WORK_TIMEOUT, history_advice, is_nearly_full, is_notable, lacks_space, space};
+use super::{WORK_TIMEOUT, history_advice, is_nearly_full, is_notable, lacks_space, likely_old_bytes, space};
 use crate::arguments::{PlainOutput, natural};
 use crate::client::{self, Client, Connection};
 use crate::console::print;
@@ -59,7 +59,7 @@ pub(crate) fn run(args: &CompactArgs) -> Result<(), CommandError> {
 
         if let Some(space) = &before
             && space.history_retention_ms > 0
-            && is_notable(space.old_revision_bytes + space.history_bytes, space)
+            && is_notable(likely_old_bytes(space) + space.history_bytes, space)
             && keeps_history_below(client, revision).await
         {
             note(format_args!(

@@ -10,7 +10,7 @@ use storage::DiskWait;
 use text::size;
 use tonic::Status;
 
-use super::{WORK_TIMEOUT, history_advice, is_notable, space};
+use super::{WORK_TIMEOUT, history_advice, is_notable, likely_old_bytes, space};
 use crate::arguments::PlainOutput;
 use crate::client::{self, Client, Connection};
 use crate::console::{counted, summarize};
@@ -141,13 +141,12 @@ struct SpaceNotes {
 impl SpaceNotes {
     async fn print_new(&mut self, client: &Client) {
         let Some(space) = space(client).await else { return };
-        let at_least = if space.is_counted { "" } else { "at least " };
-        let share =
-            |bytes: u64| format!("{at_least}{} of the {} in use", size::text(bytes), size::text(space.used_bytes));
+        let about = if space.is_counted { "" } else { "about " };
+        let share = |bytes: u64| format!("{about}{} of the {} in use", size::text(bytes), size::text(space.used_bytes));
 
-        if !self.old_revisions && is_notable(space.old_revision_bytes, &space) {
+        if !self.old_revisions && is_notable(likely_old_bytes(&space), &space) {
             self.old_revisions = true;
-            let share = share(space.old_revision_bytes);
+            let share = share(likely_old_bytes(&space));
             let flags = client.connection().repeated();
             note(format_args!("old revisions take {share}: run `sternpost compact{flags}` first"));
         }

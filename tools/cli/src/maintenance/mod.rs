@@ -24,6 +24,11 @@ async fn space(client: &Client) -> Option<pb::OverviewSpace> {
     client.overview(pb::OverviewRequest { asks_members: false, counts_revisions: true }).await.ok()??.space
 }
 
+/// The bytes by which advice goes. The lower bound alone can be near 0 in a store that compresses well.
+pub(crate) fn likely_old_bytes(space: &pb::OverviewSpace) -> u64 {
+    space.old_revision_estimate.max(space.old_revision_bytes)
+}
+
 pub(crate) fn is_notable(bytes: u64, space: &pb::OverviewSpace) -> bool {
     bytes >= NOTABLE_BYTES_MIN.max(space.used_bytes / NOTABLE_SHARE)
 }

@@ -10,7 +10,7 @@ use super::{StoreReport, alarms, live_bytes, role, state};
 use crate::backup::span;
 use crate::client::Client;
 use crate::columns::{self, Align};
-use crate::maintenance::{history_advice, is_notable};
+use crate::maintenance::{history_advice, is_notable, likely_old_bytes};
 
 /// The verdict, the facts, the members, and the advice.
 pub(super) fn lines(report: &StoreReport, client: &Client) -> Vec<String> {
@@ -78,8 +78,8 @@ fn space(report: &StoreReport) -> Vec<Vec<String>> {
     let limit = if space.is_limited_by_volume { "the volume" } else { "the quota" };
     let percent = space.used_bytes.saturating_mul(100) / space.limit_bytes.max(1);
     let [used, most] = [space.used_bytes, space.limit_bytes].map(size::text);
-    let [at_most, at_least] = if space.is_counted { ["", ""] } else { ["at most ", "at least "] };
-    let history = format!("{at_least}{}", size::text(space.history_bytes));
+    let [at_most, at_least, about] = if space.is_counted { [""; 3] } else { ["at most ", "at least ", "about "] };
+    let history = format!("{about}{}", size::text(space.history_bytes));
     vec![
         fact("space", format!("{used} in use, {percent} % of the {most} that {limit} allows; {on_disk} on disk")),
         fact("  live data", format!("{at_most}{}", size::text(live_bytes(space)))),
@@ -138,7 +138,7 @@ fn members(members: &[pb::OverviewMember]) -> Vec<String> {
 /// What frees the kinds of space that are worth it.
 fn hints(space: &pb::OverviewSpace, client: &Client) -> Vec<String> {
     let mut hints = Vec::new();
-    if is_notable(space.old_revision_bytes, space) {
+    if is_notable(likely_old_bytes(space), space) {
         hints.push(format!("Old revisions stay until `sternpost compact{}`.", client.connection().repeated()));
     }
     if is_notable(space.history_bytes, space) {
