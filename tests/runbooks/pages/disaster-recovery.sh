@@ -122,7 +122,7 @@ remember moment
 second=$((EPOCHSECONDS + 2))
 await grep "^/writer/$((second + 1))" acknowledged
 lose a
-block recover "10:05=$(date --utc --date @$second +%FT%TZ)" DIR=a.data "$single" "s3://bucket/prod=$url" >recovered 2>>a.log
+block recover "10:05+01:00=$(date --utc --date @$second +%FT%TZ)" DIR=a.data "$single" "s3://bucket/prod=$url" >recovered 2>>a.log
 echo $! >a.pid
 grep restorable recovered
 check_restored moment

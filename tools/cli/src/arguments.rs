@@ -1,11 +1,13 @@
-//! What the arguments of several commands share: output formats, and the knowledge of which flags were typed.
+//! What the arguments of several commands share: output formats, moments, and the knowledge of which flags were typed.
 
 use std::ops::{Deref, DerefMut};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches, ValueEnum};
+use jiff::ZonedDateTime;
 use storage::shell;
+use tools_history_client::when::{self, When};
 
 use crate::error::CommandError;
 
@@ -18,6 +20,15 @@ pub(crate) enum Format {
     Table,
     Raw,
     Patch,
+}
+
+/// A moment that a command goes back to. The wrong day would lose a day of writes.
+pub(crate) fn unambiguous_moment(text: &str) -> Result<When, CommandError> {
+    let now = ZonedDateTime::now();
+    if when::has_doubtful_day(text, &now) {
+        return Err(CommandError::DoubtfulDay { now: now.strftime("%T %:z").to_string() });
+    }
+    Ok(when::parse(text)?)
 }
 
 /// The parser of a command that has only these formats.

@@ -57,7 +57,9 @@ pub(crate) enum CommandError {
     AfterSnapshot(String),
     #[error("a snapshot of etcd has no times; give --at a revision, or leave it out")]
     UndatedSnapshot,
-    #[error("that time is still to come today, as it is {now} here; add your zone, or put `yesterday` before the time")]
+    #[error(
+        "that time lies over 12 hours back, as it is {now} here; add your zone, or begin with `today` or `yesterday`"
+    )]
     DoubtfulDay { now: String },
     #[error("cannot print: {0}")]
     Output(io::Error),

@@ -253,14 +253,16 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_does_not_take_the_coming_hours_for_yesterdays() {
+    fn no_restore_or_undo_takes_the_coming_hours_for_yesterdays() {
         let soon = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(2);
         // In this zone it is 10 o'clock and some minutes.
         let hour: i32 = soon.strftime("%H").to_string().parse().expect("an hour");
-        let line = format!("backup restore file:///b --data-dir d --at 12:{}{:+03}:00", soon.strftime("%M"), 12 - hour);
-        match parsed(&line) {
-            Err(Stop::Usage(text)) => assert!(text.contains("still to come today"), "{line}: {text}"),
-            other => panic!("{line}: {other:?}"),
+        for command in ["backup restore file:///b --data-dir d --at", "undo a --to", "undo --deleted --since"] {
+            let line = format!("{command} 12:{}{:+03}:00", soon.strftime("%M"), 12 - hour);
+            match parsed(&line) {
+                Err(Stop::Usage(text)) => assert!(text.contains("over 12 hours back"), "{line}: {text}"),
+                other => panic!("{line}: {other:?}"),
+            }
         }
     }
 

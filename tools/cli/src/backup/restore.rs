@@ -8,7 +8,6 @@ use archive::{
     RestoreRequest, TimelineId, TimelineParent,
 };
 use clap::{Args, value_parser};
-use jiff::ZonedDateTime;
 use rpc_state::backup::timeline_file::{self, TimelineRecord};
 use storage::dir::{Contents, blocks_restore, inspect};
 use storage::fs::RealFs;
@@ -18,6 +17,7 @@ use tools_history_client::when::{self, When};
 use super::bump::{Bump, Raise};
 use super::source::{ProgressLines, TIMELINE_HELP, explain};
 use super::{BucketArgs, age, check_dating, moment, scratch, with_forms};
+use crate::arguments::unambiguous_moment;
 use crate::error::CommandError;
 use crate::member_flags::{self, MemberFlags};
 use crate::new_directory;
@@ -56,15 +56,6 @@ pub(crate) struct RestoreArgs {
     member: MemberFlags,
 }
 
-/// A restore of the wrong day would lose a day of writes.
-fn unambiguous_moment(text: &str) -> Result<When, CommandError> {
-    let now = ZonedDateTime::now();
-    if when::has_doubtful_day(text, &now) {
-        return Err(CommandError::DoubtfulDay { now: now.strftime("%T %:z").to_string() });
-    }
-    Ok(when::parse(text)?)
-}
-
 pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
     let source = args.bucket.open()?;
     let begun = Instant::now();
@@ -91,6 +82,9 @@ pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
     let (download, report, raise) = restored.map_err(|error| match error {
         ArchiveError::Damaged { .. } if !choice.until_damage => {
             format!("{error}; --until-damage restores what comes before").into()
+        }
+        ArchiveError::Storage(storage::Error::NoSpace) => {
+            format!("{error} in {}; remove that directory, and restore to a larger volume", dir.display()).into()
         }
         other => explain(other),
     })?;

@@ -18,7 +18,8 @@ pub(super) fn choose_directory(dir: &Path, chosen: Option<&Path>, plan: &Restore
 
     // The default of `$TMPDIR` is often memory, or a container's own small disk.
     let other = std::env::var_os("TMPDIR").map(PathBuf::from).filter(|_| is_tight);
-    let other = other.filter(|other| free(other).is_ok_and(|free| free >= plan.bytes));
+    // The temporary files can be a little larger than the download.
+    let other = other.filter(|other| free(other).is_ok_and(|free| free >= plan.bytes + plan.bytes / 8));
     let temp_dir = chosen.or(other.as_deref()).unwrap_or(beside);
     match free(temp_dir) {
         Ok(free) if free >= plan.bytes => Ok(temp_dir.to_owned()),

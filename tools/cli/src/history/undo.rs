@@ -13,7 +13,7 @@ use tools_history_client::{
 use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
 use super::undo_request::{SEVERAL_KEYS, Undoable};
 use super::{ChangeView, HistoryRequest, HistoryRun, patch};
-use crate::arguments::{Format, WithSources, formats};
+use crate::arguments::{Format, WithSources, formats, unambiguous_moment};
 use crate::backup::past::PastFlags;
 use crate::console::{self, confirm, counted, print, print_row, summarize};
 use crate::error::{CommandError, note};
@@ -56,13 +56,13 @@ pub(crate) struct UndoArgs {
     #[arg(long, requires = "period", conflicts_with_all = ["to", "changed", "delete_new"])]
     deleted: bool,
     /// With --deleted, only later deletions [default for one key or namespace: its last deletion]
-    #[arg(long, value_name = "WHEN", value_parser = when::parse, requires = "deleted", conflicts_with = "to")]
+    #[arg(long, value_name = "WHEN", value_parser = unambiguous_moment, requires = "deleted", conflicts_with = "to")]
     since: Option<When>,
     /// With --since or --to, take back no deletion or edit that began after this moment
     #[arg(long, value_name = "WHEN", value_parser = when::parse, requires = "start")]
     until: Option<When>,
     /// The moment to go back to [default for one key: before its last change]
-    #[arg(long, value_name = "WHEN", value_parser = when::parse)]
+    #[arg(long, value_name = "WHEN", value_parser = unambiguous_moment)]
     to: Option<When>,
     /// Also put living keys back to their old values
     #[arg(long)]

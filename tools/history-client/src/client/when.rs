@@ -17,16 +17,13 @@ pub fn parse(text: &str) -> Result<When, String> {
     parse_at(text, &ZonedDateTime::now()).ok_or_else(|| format!("not one of: {FORMS}"))
 }
 
-/// True for a time without a day that is nearer today, where it is still to come, than yesterday, which `parse` takes.
+/// True for a time without a day whose next occurrence is nearer than the last one, which `parse` takes.
 /// The usual cause is another zone: at 08:30 UTC, `10:05` from a clock in Berlin would go back 22 hours.
 pub fn has_doubtful_day(text: &str, now: &ZonedDateTime) -> bool {
-    let (Some(When::TimeMs(taken_ms)), Some(When::TimeMs(today_ms))) =
-        (parse_at(text, now), parse_at(&format!("today {text}"), now))
-    else {
-        return false;
-    };
-    let now_ms = now.timestamp().as_millisecond().cast_unsigned();
-    today_ms.abs_diff(now_ms) < taken_ms.abs_diff(now_ms)
+    const HALF_DAY_MS: u64 = 12 * 3_600_000;
+    let Some(When::TimeMs(taken_ms)) = parse_at(text, now) else { return false };
+    let lacks_day = parse_at(&format!("today {text}"), now).is_some();
+    lacks_day && taken_ms + HALF_DAY_MS < now.timestamp().as_millisecond().cast_unsigned()
 }
 
 fn parse_at(text: &str, now: &ZonedDateTime) -> Option<When> {
@@ -191,6 +188,14 @@ mod tests {
         for text in ["0:10", "8:30", "23:50", "10:05 +02:00", "yesterday 10:05", "2026-10-19 10:05", "22h", "1005"] {
             assert!(!has_doubtful_day(text, &now), "{text}");
         }
+
+        for text in ["2026-10-01", "2026-10-01T10:05:00Z", "2026-10-01 10:05:00 +02:00", "yesterday"] {
+            assert!(!has_doubtful_day(text, &now), "{text}");
+        }
+
+        let evening = "2026-10-20T23:20:00Z".parse::<Timestamp>().unwrap().to_zoned_datetime(TimeZone::UTC);
+        assert!(has_doubtful_day("0:59", &evening));
+        assert!(!has_doubtful_day("today 0:59", &evening));
     }
 
     #[test]
