@@ -47,13 +47,20 @@ impl BucketDirectory {
         }
 
         // An operator may have opened the folder to a group, and that stays.
-        if fs::metadata(&root).is_ok_and(|found| found.mode() & OTHERS_ENTER != 0)
-            && let Err(error) = fs::set_permissions(&root, Permissions::from_mode(OWNER_ONLY))
-            && is_plaintext(object)
-        {
-            return Err(failure("keep other users from reading the unencrypted backup in", error));
+        if !fs::metadata(&root).is_ok_and(|found| found.mode() & OTHERS_ENTER != 0) {
+            return Ok(());
         }
-        Ok(())
+        match fs::set_permissions(&root, Permissions::from_mode(OWNER_ONLY)) {
+            Err(error) if is_plaintext(object) => {
+                Err(failure("keep other users from reading the unencrypted backup in", error))
+            }
+            Err(_) => Ok(()),
+            Ok(()) => {
+                #[cfg(feature = "backup")]
+                tracing::warn!(folder = %root.display(), "closed the backup to other users; give a reader its group, and mode 0750");
+                Ok(())
+            }
+        }
     }
 
     pub(super) fn check_mounted(&self) -> Result<(), ArchiveError> {
