@@ -219,8 +219,11 @@ async fn known_fault_kept_plaintext_goes_everywhere_although_the_compacting_memb
     fleet.roles().await;
     let mut client = fleet.client(1).await;
     let secret = replace(&mut client, SECRET, PASSWORD, "new").await;
+    // Every member would still have a change at the compacted revision itself.
+    put(&mut client, "earlier", "1").await;
     compact_as_apiserver(&mut client).await;
     fleet.get(0, SECRET).await;
+    assert!(!stores_password(&fleet.servers[0]));
 
     for server in &mut fleet.servers {
         server.kill();
@@ -228,6 +231,8 @@ async fn known_fault_kept_plaintext_goes_everywhere_although_the_compacting_memb
     }
     fleet.start(&[0, 1, 2]).await;
     fleet.put(0, "later", "1").await;
+    fleet.get(1, SECRET).await;
+    assert_eq!(value_at(&fleet.servers[1], SECRET, secret).as_deref(), Some(PASSWORD));
     compact_as_apiserver(&mut fleet.client(0).await).await;
 
     for (nth, server) in fleet.servers.iter().enumerate() {
