@@ -79,6 +79,12 @@ impl ChangeList {
         }
     }
 
+    /// Drops the changes from `revision` on, and takes no more of them.
+    pub(crate) fn end_before(&mut self, revision: Revision) {
+        self.upto = self.upto.min(Revision(revision.0 - 1));
+        self.bytes -= self.weights.split_off(&RevisionPair { main: revision, sub: 0 }).values().sum::<usize>();
+    }
+
     /// Records work that costs as much as visiting so many rows.
     pub(crate) fn spend(&mut self, rows: usize) {
         self.rows_left = self.rows_left.saturating_sub(rows);

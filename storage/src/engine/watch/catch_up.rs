@@ -52,8 +52,12 @@ impl WatchStream {
         let mut readers = Readers::new(readers, last_readers);
 
         let mut step = CatchUpStep::new(from, &readers);
+        let mut search = ChangeSearch::new(&view, &readers, &self.hub.known_events, from, reached);
+        let too_large = step.read(&mut search, &view, reached, &readers, whole_bytes_max)?;
+        search.finish(&step.events, step.upto);
+
         let mut large = Vec::new();
-        if let Some(revision) = step.read(&view, reached, &readers, whole_bytes_max)? {
+        if let Some(revision) = too_large {
             // The watches that still take part have no event at that revision, and may skip it.
             large = large_revision::take_out(self, &view, revision, &mut readers)?;
             step.upto = revision;
@@ -176,6 +180,7 @@ impl CatchUpStep {
     /// returns that revision.
     fn read(
         &mut self,
+        search: &mut ChangeSearch<'_>,
         view: &View,
         reached: Revision,
         readers: &Readers,
@@ -183,7 +188,6 @@ impl CatchUpStep {
     ) -> Result<Option<Revision>, Error> {
         let step_bytes = small!(STEP_BYTES, 1);
         let from = self.upto.next();
-        let mut search = ChangeSearch::new(view, readers, from, reached);
         let mut changes_bytes = 0;
 
         while self.bytes < step_bytes && !search.is_done() && !(search.is_spent() && self.upto >= from) {

@@ -37,6 +37,7 @@ use crate::engine::shared::{Shared, View};
 use crate::engine::watch::bulk_revision::{self, BULK_BYTES};
 use crate::engine::watch::deferred::DeferredCalls;
 use crate::engine::watch::events::{EventCache, RevisionEvents};
+use crate::engine::watch::known_events::KnownEvents;
 use crate::engine::watch::mailbox::Mailbox;
 use crate::engine::watch::registry::WatcherRegistry;
 use crate::engine::watch::wake_list::WakeList;
@@ -62,6 +63,8 @@ pub(crate) struct Hub {
     reached: watch::Sender<(Revision, bool)>,
     /// Compactions that wait until the hub has reached their revision.
     pub(crate) deferred: DeferredCalls,
+    /// What the catch-ups of all streams have found. The hub itself does not use it.
+    pub(super) known_events: KnownEvents,
     /// The capacity of each stream's queue.
     queue_bytes: usize,
 }
@@ -250,6 +253,7 @@ impl Hub {
             closed: Mutex::default(),
             reached: watch::Sender::new((reached, false)),
             deferred: DeferredCalls::new(reached),
+            known_events: KnownEvents::default(),
             queue_bytes,
         }
     }

@@ -14,6 +14,7 @@
 //! | `mailbox.rs` | the watches and the bounded queue of one stream |
 //! | `catch_up.rs` | the steps of unsynced watches |
 //! | `readers.rs`, `search.rs` | the watches of such a step; finding their changes, by revision or by key |
+//! | `known_events.rs` | the results of long searches, which streams share |
 //! | `registry.rs`, `events.rs` | finding the watches of a key; making their events |
 //! | `small_step.rs` | the few events that a server's committer delivers itself, instead of the hub's thread |
 //! | `prev_kv.rs` | reading previous versions outside the hub's lock |
@@ -39,6 +40,7 @@ mod constructors;
 mod deferred;
 mod events;
 pub(crate) mod hub;
+mod known_events;
 mod large_revision;
 mod mailbox;
 mod prev_kv;

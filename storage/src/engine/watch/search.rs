@@ -7,12 +7,16 @@
 //! Neither cost is known in advance, so the two take turns. The search begins to scan. Whenever the rows that it has
 //! skipped have grown fourfold, it tries the index, and gives up after half as many rows. So a step costs a small
 //! multiple of the cheaper way. For example, a watch of one key skips 16 changes, and then needs one seek.
+//!
+//! Both ways are slow for a range of many quiet keys. The streams share the result of such a search (`known_events.rs`).
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, MutexGuard};
 
 use crate::engine::shared::View;
-use crate::engine::watch::STEP_BYTES;
+use crate::engine::watch::known_events::KnownEvents;
 use crate::engine::watch::readers::Readers;
+use crate::engine::watch::{Event, STEP_BYTES};
 use crate::model::change_selection::{Candidate, ChangeList, Choice, LoadedChange};
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
@@ -26,16 +30,23 @@ const SKIPPED_ROWS_MAX: usize = 32 << 10;
 /// A skipped change counts as one row for each 256 bytes of its weight, but for no more than a page of them.
 const ROW_BYTES: usize = 256;
 const PAGE_ROWS: usize = 16;
+/// A search is long once it has skipped this many rows for each watch, and this many more for each change it has found.
+const LONG_ROWS_PER_WATCH: usize = 256;
+const LONG_ROWS_PER_CHANGE: usize = 32;
 
 /// The search of one step.
 pub(super) struct ChangeSearch<'a> {
     view: &'a View,
     readers: &'a Readers,
+    known: &'a KnownEvents,
+    /// Held by a long search that `known` could not answer, until it has recorded its result.
+    turn: Option<MutexGuard<'a, ()>>,
     /// Every event below this revision pair was returned.
     next: RevisionPair,
     /// The search ends after this revision. A list from the index may lower it.
     upto: Revision,
     skipped_rows: usize,
+    found_changes: usize,
     /// The value of `skipped_rows` at which the index is tried next.
     index_due: usize,
     is_spent: bool,
@@ -44,10 +55,38 @@ pub(super) struct ChangeSearch<'a> {
 }
 
 impl<'a> ChangeSearch<'a> {
-    pub(super) fn new(view: &'a View, readers: &'a Readers, from: Revision, upto: Revision) -> ChangeSearch<'a> {
-        let next = RevisionPair { main: from, sub: 0 };
-        let index_due = small!(FIRST_SKIPPED_ROWS, 1);
-        ChangeSearch { view, readers, next, upto, skipped_rows: 0, index_due, is_spent: false, listed: None }
+    pub(super) fn new(
+        view: &'a View,
+        readers: &'a Readers,
+        known: &'a KnownEvents,
+        from: Revision,
+        upto: Revision,
+    ) -> ChangeSearch<'a> {
+        ChangeSearch {
+            view,
+            readers,
+            known,
+            turn: None,
+            next: RevisionPair { main: from, sub: 0 },
+            upto,
+            skipped_rows: 0,
+            found_changes: 0,
+            index_due: small!(FIRST_SKIPPED_ROWS, 1),
+            is_spent: false,
+            listed: None,
+        }
+    }
+
+    /// Ends the search, and shares its result if it was long. `events` has all events of each reader up to `upto`.
+    pub(super) fn finish(self, events: &[Vec<Arc<Event>>], upto: Revision) {
+        if self.turn.is_none() {
+            return;
+        }
+        for (reader, events) in self.readers.all.iter().zip(events) {
+            if reader.takes_part && reader.next <= upto {
+                self.known.record(&reader.spec, reader.next, upto, events);
+            }
+        }
     }
 
     /// Every event up to this revision was returned.
@@ -66,6 +105,11 @@ impl<'a> ChangeSearch<'a> {
 
     fn skipped_rows_max(&self) -> usize {
         small!(SKIPPED_ROWS_MAX, 4) + INDEX_ROWS_MIN * (self.readers.all.len() - 1)
+    }
+
+    fn is_long(&self) -> bool {
+        let rows = LONG_ROWS_PER_WATCH * self.readers.all.len() + LONG_ROWS_PER_CHANGE * self.found_changes;
+        self.skipped_rows >= small!(rows, 1)
     }
 
     /// The next changes that are events, in order, until they weigh `bytes_max`. There may be fewer, or none, although
@@ -100,6 +144,7 @@ impl<'a> ChangeSearch<'a> {
             choice
         })?;
 
+        self.found_changes += changes.len();
         self.move_to(stopped_at);
         if self.next == from {
             let reason = format!("change {} of revision {} is in the index, but is missing", from.sub, from.main);
@@ -132,16 +177,28 @@ impl<'a> ChangeSearch<'a> {
         // A spent search goes on only to finish its first revision, and must return when it has.
         self.index_due = if self.is_spent { skipped_rows + rows_max } else { rows_max.min(4 * skipped_rows) };
 
+        let is_long = self.is_long();
+        let taking_part = self.readers.all.iter().filter(|reader| reader.takes_part);
+        if is_long && self.turn.is_none() {
+            self.turn = taking_part.clone().next().map(|first| self.known.await_turn(&first.spec.range));
+        }
+
+        let mut is_news = false;
         let mut list =
             ChangeList::new(self.upto, small!(STEP_BYTES, 1), INDEX_ROWS_MIN + skipped_rows.min(rows_max) / 2);
-        for reader in self.readers.all.iter().filter(|reader| reader.takes_part) {
+        for reader in taking_part {
             let from = self.next.max(RevisionPair { main: reader.next, sub: 0 });
-            if from.main <= list.upto {
+            if from.main <= list.upto && !(is_long && self.known.list(&reader.spec, from, &mut list)) {
+                is_news = true;
                 self.view.sources.list_changes(&reader.spec.range, from, &mut list)?;
             }
             if list.is_abandoned() {
                 return Ok(());
             }
+        }
+
+        if !is_news {
+            self.turn = None;
         }
 
         debug_assert!(list.upto >= self.next.main, "a list keeps its first revision");

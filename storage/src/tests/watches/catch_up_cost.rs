@@ -130,8 +130,7 @@ fn a_range_of_many_keys_costs_little_more_than_a_scan_in_bounded_steps() {
 }
 
 #[test]
-#[ignore = "each stream skips the other keys' changes by itself, while etcd reads them once for all watches"]
-fn known_fault_streams_of_a_quiet_wide_range_share_their_search() {
+fn streams_of_a_quiet_wide_range_share_their_search() {
     const STREAMS: usize = 50;
     let write = |keyspace: &Keyspace| {
         put_all(keyspace, numbered("wide/", OTHERS));
@@ -161,6 +160,6 @@ fn known_fault_streams_of_a_quiet_wide_range_share_their_search() {
             events
         });
         assert_eq!(events, STREAMS);
-        assert!(rows < 20 * OTHERS, "{rows} rows");
+        assert!(rows < 6 * OTHERS, "{rows} rows");
     });
 }

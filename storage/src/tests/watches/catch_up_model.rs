@@ -71,7 +71,10 @@ impl Run {
         names.dedup();
         let first = self.random.below(names.len() as u64) as usize;
         names.rotate_left(first);
+        self.put_all(names);
+    }
 
+    fn put_all(&mut self, names: Vec<String>) {
         let mut puts = Vec::new();
         for name in names {
             let large = if name.starts_with('/') { 100 } else { 30_000 };
@@ -95,6 +98,10 @@ impl Run {
 
     fn delete_some(&mut self) {
         let range = self.range();
+        self.delete(range);
+    }
+
+    fn delete(&mut self, range: KeyRange) {
         let keys: Vec<Bytes> = self.live.keys().filter(|key| range.contains(key)).cloned().collect();
         let main = self.keyspace.delete_range(DeleteRange { range, prev_kv: false }).wait().unwrap().revision;
         for (sub, key) in (0..).zip(keys) {
@@ -124,13 +131,18 @@ impl Run {
     }
 
     fn watch(&mut self, stream: usize) {
+        let range = self.range();
+        self.watch_range(stream, range);
+    }
+
+    fn watch_range(&mut self, stream: usize, range: KeyRange) {
         let start = self.past_revision();
         let spec = WatchSpec {
             start: StartAt::Revision(start.0),
             prev_kv: self.random.chance(40),
             no_put: self.random.chance(10),
             no_delete: self.random.chance(10),
-            ..WatchSpec::new(self.range())
+            ..WatchSpec::new(range)
         };
         let position = self.written.partition_point(|written| written.change.at.main < start);
         let (stream, watches) = &mut self.streams[stream];
@@ -215,6 +227,41 @@ fn watches_by_index_and_by_scan_get_the_events_of_the_model() {
                 120..150 => run.watch(stream),
                 150..180 => run.step(stream),
                 180..196 => run.finish(stream),
+                196..198 => run.keyspace.flush().unwrap(),
+                _ => run.compact(),
+            }
+        }
+
+        (0..run.streams.len()).for_each(|stream| run.finish(stream));
+        assert!(run.events > 1000, "only {} events were compared", run.events);
+    }
+}
+
+#[test]
+fn watches_that_share_their_searches_get_the_events_of_the_model() {
+    let numbered = |prefix: &str, count: usize| (0..count).map(|number| format!("{prefix}{number}")).collect();
+    for seed in seeds(4) {
+        let mut run = Run::new(seed);
+        // So many quiet keys make the index too slow for these ranges. Two of them begin with the same key.
+        for folder in ["a/", "b/"] {
+            (0..6).for_each(|part| run.put_all(numbered(&format!("{folder}quiet/{part}/"), 100)));
+        }
+        let both = KeyRange { start: key("a/"), end: RangeEnd::Open };
+        let ranges = [KeyRange::prefix(key("a/")), KeyRange::prefix(key("b/")), both];
+
+        for _ in 0..1500 {
+            let stream = run.random.below(run.streams.len() as u64) as usize;
+            let name = run.name();
+            match run.random.below(200) {
+                0..40 => run.put_all(numbered("/busy/", 50)),
+                40..50 => run.put_all(vec!["/busy/before".to_owned(), name, "/busy/after".to_owned()]),
+                50..60 => run.delete(KeyRange::single(key(&name))),
+                60..115 => {
+                    let range = ranges[run.random.below(3) as usize].clone();
+                    run.watch_range(stream, range);
+                }
+                115..145 => run.step(stream),
+                145..196 => run.finish(stream),
                 196..198 => run.keyspace.flush().unwrap(),
                 _ => run.compact(),
             }
