@@ -207,8 +207,7 @@ async fn plaintext_that_was_kept_goes_at_the_next_compaction_and_the_log_says_so
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "the member that gets a compaction searches only its own history for plaintext, and decides for all"]
-async fn known_fault_kept_plaintext_goes_everywhere_although_the_compacting_member_has_dropped_it() {
+async fn kept_plaintext_goes_everywhere_although_the_compacting_member_has_dropped_it() {
     // The first flag keeps Secrets as 0.8.0 does. The second drops one member's history, as a lack of space does.
     let flags = ["--history-plaintext-secrets", "--history-retention=0"];
     let mut fleet = Fleet::default();
@@ -220,7 +219,7 @@ async fn known_fault_kept_plaintext_goes_everywhere_although_the_compacting_memb
     let mut client = fleet.client(1).await;
     let secret = replace(&mut client, SECRET, PASSWORD, "new").await;
     // Every member would still have a change at the compacted revision itself.
-    put(&mut client, "earlier", "1").await;
+    let config = replace(&mut client, CONFIG, "old", "new").await;
     compact_as_apiserver(&mut client).await;
     fleet.get(0, SECRET).await;
     assert!(!stores_password(&fleet.servers[0]));
@@ -235,10 +234,13 @@ async fn known_fault_kept_plaintext_goes_everywhere_although_the_compacting_memb
     assert_eq!(value_at(&fleet.servers[1], SECRET, secret).as_deref(), Some(PASSWORD));
     compact_as_apiserver(&mut fleet.client(0).await).await;
 
-    for (nth, server) in fleet.servers.iter().enumerate() {
-        fleet.get(nth, SECRET).await;
-        assert_eq!(value_at(server, SECRET, secret), None, "m{nth}");
+    for server in &fleet.servers[1..] {
+        eventually(async || value_at(server, SECRET, secret).map_or(Ok(()), Err)).await;
+        assert_eq!(value_at(server, CONFIG, config).unwrap(), "old");
+        assert!(!stores_password(server));
     }
+    let is_logged = |server: &Server| server.log().contains("kept history with plaintext");
+    eventually(async || fleet.servers.iter().position(is_logged).ok_or("no member has logged it")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -6,7 +6,7 @@
 //!
 //! The member that gets the request decides, and logs the outcome as `Forget` commands. So all members and every replay
 //! drop the same, and `apply` needs no settings. Those commands precede or replace the `Compact`, so a crash never
-//! leaves the compaction without them.
+//! leaves the compaction without them. Afterwards, each member looks for plaintext that only it has kept.
 
 use bytes::Bytes;
 
@@ -69,6 +69,8 @@ enum LastStep {
     /// Drops the history that an earlier compaction at this very revision has kept. The reply is `Compacted`, as etcd's.
     EraseAgain,
     Forget(KeyRange),
+    /// The compaction has already happened.
+    Nothing,
 }
 
 impl Keyspace {
@@ -123,6 +125,21 @@ impl Keyspace {
         }
         Ok(plan)
     }
+
+    /// Plans to drop the plaintext that this member still keeps below the compacted revision. Errors: `Io`, `Corrupt`;
+    /// those of `permit`.
+    pub(crate) fn plan_plaintext_removal(&self, permit: &dyn ReadPermit) -> Result<CompactionPlan, Error> {
+        let revision = self.inner.shared.published().compacted;
+        let last_step = LastStep::Nothing;
+        let mut plan = CompactionPlan { revision, plaintext: Vec::new(), last_step, losses: Vec::new() };
+
+        let rule = *lock(&self.inner.compaction_rule);
+        if let Some(rule) = rule {
+            let folders = lock(&self.inner.plaintext).folders(self, revision, rule.keeps_plaintext_secrets, permit)?;
+            plan.add_plaintext(&self.server().uneven_history(), folders, revision)?;
+        }
+        Ok(plan)
+    }
 }
 
 impl CompactionPlan {
@@ -168,6 +185,7 @@ impl CompactionPlan {
 
         let is_repeated = matches!(last_step, LastStep::EraseAgain);
         let reply = match last_step {
+            LastStep::Nothing => Ok(keyspace.revision()),
             LastStep::Compact if is_compacted => Ok(keyspace.revision()),
             LastStep::Compact => send(Command::Compact(revision.0)).await?.map(|(current, _)| current),
             LastStep::Forget(range) => send(Command::Forget(range, revision.0)).await?.map(|(begins, _)| begins),
