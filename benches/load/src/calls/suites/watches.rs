@@ -129,13 +129,31 @@ pub(super) async fn resume(timer: &mut Timer<'_>) -> Outcome {
     timer.store.server.stop().await?;
     timer.store.start_again().await?;
     timer.settle().await?;
+    time_streams(timer, "resume: 100 streams with one quiet key each", (0..100).map(watch).collect()).await?;
+    resume_wide_range(timer).await
+}
+
+/// The range has all keys of the size, and its one event follows twice as many changes of other keys.
+async fn resume_wide_range(timer: &mut Timer<'_>) -> Outcome {
+    let keys = timer.keys();
+    let client = &timer.store.client;
+    client.put_in_txns((0..keys).map(|number| put(&format!("/wide/{number:07}"), "quiet"))).await?;
+    let watch = prefix_watch("/wide/", client.revision().await? + 1);
+    client.put_in_txns(Values::Plain.puts(2 * keys, 1)).await?;
+    client.put("/wide/changed", "an event").await?;
+    timer.settle().await?;
+    time_streams(timer, "resume: 50 streams of one wide, quiet range", vec![watch; 50]).await
+}
+
+/// Opens a stream for each watch, all at once, and waits for one event on each.
+async fn time_streams(timer: &mut Timer<'_>, name: &str, watches: Vec<pb::WatchCreateRequest>) -> Outcome {
     let streams = async |store: &mut Store<'_>| {
         let mut resumed = JoinSet::new();
-        for number in 0..100 {
+        for watch in watches {
             let client = store.client.clone();
-            resumed.spawn(async move { client.watch([watch(number)]).await?.expect_events(1).await });
+            resumed.spawn(async move { client.watch([watch]).await?.expect_events(1).await });
         }
         resumed.join_all().await.into_iter().try_for_each(|events| events.map(drop))
     };
-    timer.time(Row::read("resume: 100 streams with one quiet key each"), streams).await
+    timer.time(Row::read(name), streams).await
 }
