@@ -103,6 +103,8 @@ pub(crate) struct KeyspaceInner {
     /// `None` in a library.
     compaction_rule: Mutex<Option<CompactionRule>>,
     plaintext: Mutex<PlaintextSearch>,
+    /// The compacted revision before a member catches up.
+    compacted_at_open: Revision,
 }
 
 /// The threads and the locked directory, which are released when the keyspace ends.

@@ -207,40 +207,48 @@ async fn plaintext_that_was_kept_goes_at_the_next_compaction_and_the_log_says_so
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kept_plaintext_goes_everywhere_although_the_compacting_member_has_dropped_it() {
-    // The first flag keeps Secrets as 0.8.0 does. The second drops one member's history, as a lack of space does.
-    let flags = ["--history-plaintext-secrets", "--history-retention=0"];
-    let mut fleet = Fleet::default();
-    for arguments in [&flags[..], &flags[..1], &flags[..1]] {
-        fleet.prepare("http", arguments).await;
-    }
-    fleet.start_initial_members().await;
-    fleet.roles().await;
-    let mut client = fleet.client(1).await;
-    let secret = replace(&mut client, SECRET, PASSWORD, "new").await;
-    // Every member would still have a change at the compacted revision itself.
-    let config = replace(&mut client, CONFIG, "old", "new").await;
-    compact_as_apiserver(&mut client).await;
-    fleet.get(0, SECRET).await;
-    assert!(!stores_password(&fleet.servers[0]));
+async fn plaintext_that_only_one_member_has_kept_goes_although_another_gets_the_compaction() {
+    for is_down in [false, true] {
+        // The first flag keeps Secrets as 0.8.0 does. The second drops a member's history, as a lack of space does.
+        let flags = ["--history-plaintext-secrets", "--history-retention=0"];
+        let mut fleet = Fleet::default();
+        for arguments in [&flags[..], &flags[..], &flags[..1]] {
+            fleet.prepare("http", arguments).await;
+        }
+        fleet.start_initial_members().await;
+        fleet.roles().await;
+        let mut client = fleet.client(2).await;
+        let secret = replace(&mut client, SECRET, PASSWORD, "new").await;
+        let config = replace(&mut client, CONFIG, "old", "new").await;
+        compact_as_apiserver(&mut client).await;
+        for nth in 0..3 {
+            fleet.get(nth, SECRET).await;
+            assert_eq!(stores_password(&fleet.servers[nth]), nth == 2, "m{nth}");
+        }
 
-    for server in &mut fleet.servers {
-        server.kill();
-        flags.iter().for_each(|flag| server.take_back(flag));
-    }
-    fleet.start(&[0, 1, 2]).await;
-    fleet.put(0, "later", "1").await;
-    fleet.get(1, SECRET).await;
-    assert_eq!(value_at(&fleet.servers[1], SECRET, secret).as_deref(), Some(PASSWORD));
-    compact_as_apiserver(&mut fleet.client(0).await).await;
+        for server in &mut fleet.servers {
+            server.kill();
+            flags.iter().for_each(|flag| server.take_back(flag));
+        }
+        fleet.start(&[0, 1, 2]).await;
+        fleet.get(2, SECRET).await;
+        assert_eq!(value_at(&fleet.servers[2], SECRET, secret).as_deref(), Some(PASSWORD));
 
-    for server in &fleet.servers[1..] {
-        eventually(async || value_at(server, SECRET, secret).map_or(Ok(()), Err)).await;
-        assert_eq!(value_at(server, CONFIG, config).unwrap(), "old");
-        assert!(!stores_password(server));
+        if is_down {
+            fleet.stop(2).await;
+        }
+        fleet.put(0, "later", "1").await;
+        compact_as_apiserver(&mut fleet.client(0).await).await;
+        if is_down {
+            fleet.start(&[2]).await;
+        }
+
+        fleet.servers[2].await_line("kept history with plaintext").await;
+        let keeper = &fleet.servers[2];
+        assert_eq!(value_at(keeper, SECRET, secret), None, "{is_down}");
+        assert_eq!(value_at(keeper, CONFIG, config).unwrap(), "old");
+        assert!(!stores_password(keeper));
     }
-    let is_logged = |server: &Server| server.log().contains("kept history with plaintext");
-    eventually(async || fleet.servers.iter().position(is_logged).ok_or("no member has logged it")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

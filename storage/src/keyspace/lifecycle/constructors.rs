@@ -52,6 +52,7 @@ impl Keyspace {
         } else {
             (Arc::clone(&shared.clock), Arc::clone(&timers))
         };
+        let compacted_at_open = shared.published().compacted;
         let inner = Arc::new(KeyspaceInner {
             turns: KeyTurns::new(turn_timers),
             timers,
@@ -69,6 +70,7 @@ impl Keyspace {
             auto_compaction: Mutex::default(),
             compaction_rule: Mutex::default(),
             plaintext: Mutex::default(),
+            compacted_at_open,
         });
 
         // The clock may outlive the keyspace, and must not keep its files open.

@@ -14,23 +14,33 @@ use crate::model::types::Revision;
 
 /// The steps of the search in one poll. The first search reads all kept history, and the other tasks must not wait.
 const POLL_STEPS: usize = 16;
+/// The search waits until the compacted revision has stood still for this long. A plan's commands may lie in several
+/// frames, and a `Forget` that follows them would drop more history than theirs.
+const SETTLE_TIME: Duration = Duration::from_millis(500);
 
 pub(super) struct PlaintextRemover {
-    /// The compacted revision at the last search, or at the start.
+    /// The compacted revision at the last search, or at the open.
     searched: Revision,
+    /// The compacted revision at the last poll, and when it was first seen.
+    seen: (Revision, Duration),
     timeout: Duration,
 }
 
 impl PlaintextRemover {
     pub(super) fn new(keyspace: &Keyspace, timeout: Duration) -> PlaintextRemover {
-        PlaintextRemover { searched: keyspace.inner.shared.published().compacted, timeout }
+        let searched = keyspace.inner.compacted_at_open;
+        PlaintextRemover { searched, seen: (searched, Duration::ZERO), timeout }
     }
 
     /// Goes on with the search if there was a compaction, and drops what it has found. Reports only a failure: the
     /// plan itself records what it drops.
     pub(super) fn poll_once(&mut self, keyspace: &Keyspace) -> Option<UpkeepEvent> {
         let compacted = keyspace.inner.shared.published().compacted;
-        if compacted == self.searched {
+        let now = keyspace.pause_time();
+        if compacted != self.seen.0 {
+            self.seen = (compacted, now);
+        }
+        if compacted == self.searched || now < self.seen.1 + SETTLE_TIME {
             return None;
         }
 
