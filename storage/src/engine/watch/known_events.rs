@@ -49,8 +49,8 @@ impl KnownEvents {
     /// Waits until no other stream searches this range. Streams that resume together would otherwise all search before
     /// the first has a result.
     pub(super) fn await_turn(&self, range: &KeyRange) -> MutexGuard<'_, ()> {
-        let index = self.hasher.hash_one(range) as usize % TURNS;
-        lock(self.turns.get(index).expect("the index is below TURNS"))
+        let [hash, ..] = self.hasher.hash_one(range).to_le_bytes();
+        lock(self.turns.get(usize::from(hash) % TURNS).expect("the index is below TURNS"))
     }
 
     /// Records that these are all events of the watch in the revisions from `from` up to `upto`.
