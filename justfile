@@ -14,7 +14,7 @@ test *filters:
 
 # Format the Rust code
 fmt:
-    .ci/rust lints cargo fmt --all
+    cargo fmt --all
 
 # Run the text checks, the lints and the quick unit tests
 quick:

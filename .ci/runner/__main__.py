@@ -18,8 +18,6 @@ STERNPOST_TEST_SEED replaces it everywhere but in the gate.
 Other variables, such as STERNPOST_BINARY, reach only named entries and hunts.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import signal

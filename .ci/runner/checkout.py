@@ -1,7 +1,5 @@
 """Asks git for the files of this checkout, and remembers which entries have passed on them."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tempfile

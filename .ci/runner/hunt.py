@@ -1,7 +1,5 @@
 """Repeats a test or an entry on a busy machine, and counts its failures."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

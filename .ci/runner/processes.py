@@ -1,7 +1,5 @@
 """Runs a command within a limit of time, keeps its output, and leaves no process behind."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

@@ -1,7 +1,5 @@
 """Finds cargo's test programs, to list their tests or run one alone."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import dataclass

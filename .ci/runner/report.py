@@ -1,7 +1,5 @@
 """Prints verdicts. The end of a long output is what gets read, so the summary repeats all that matters."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs entries in their order, some of them behind the others of their paragraph."""
 
-from __future__ import annotations
-
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor

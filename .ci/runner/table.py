@@ -1,7 +1,5 @@
 """Reads `.ci/entries`, the table of everything that `.ci/run` can run."""
 
-from __future__ import annotations
-
 import fnmatch
 from collections.abc import Iterator
 from contextlib import contextmanager

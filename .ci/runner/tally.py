@@ -1,7 +1,5 @@
 """Reads what tests print: how many passed, and which failed or were skipped."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ A Rust test needs an entry of the size long, because a test that skips itself fa
 An ignored test named `known_fault_*` shows a fault, and needs none.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import sys

@@ -1,7 +1,5 @@
 """Runs one entry and judges it, with a second chance where the table allows one."""
 
-from __future__ import annotations
-
 import math
 import time
 from dataclasses import dataclass

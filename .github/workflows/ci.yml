@@ -19,7 +19,11 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
-      # It installs the linters, and the version of Rust for the lints.
+      - run: rustup default 1.100 && rustup component add clippy rustfmt
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      # It installs the linters.
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run quick
 
@@ -28,4 +32,5 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
+      - run: rustup default 1.100
       - run: "cargo test --workspace --lib --test keyspace --test server --test library -- --skip slow::"

@@ -18,7 +18,7 @@ copy_qemu_without_crypto() {
 }
 
 make_emulators() {
-    cc -shared -fPIC -o "$work/exec_fd.so" tests/arm64/exec_fd.c
+    cc -std=gnu23 -shared -fPIC -o "$work/exec_fd.so" tests/arm64/exec_fd.c
     copy_qemu_without_crypto "$work/qemu-aarch64"
     pi4=("$work/qemu-aarch64" -cpu cortex-a72)
 

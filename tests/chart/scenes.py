@@ -337,7 +337,7 @@ def secured(kubelet):
     release.tls = anonymous
     try:
         answer = release.post(0, "maintenance/status", {}, {})
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         passed("a client without a certificate is refused")
     else:
         raise AssertionError(answer)
@@ -360,7 +360,7 @@ def check_peers_need_the_certificate(release: Release, count: int) -> None:
         try:
             connection.request("GET", "/version")
             connection.getresponse()
-        except (ssl.SSLError, ConnectionError):
+        except ssl.SSLError, ConnectionError:
             return False
         finally:
             connection.close()

@@ -218,7 +218,8 @@ async fn serve(
             order = order => {
                 let ending = order.unwrap_or(at_drop);
                 if ending == Ending::InOrder {
-                    serving.drain_and_close().await;
+                    // In place of an exit code, the caller gets the error of `close`.
+                    let _ = serving.drain_and_close().await;
                 }
                 Ok(ending)
             }
@@ -235,7 +236,7 @@ async fn serve(
         outcome = until_the_end => outcome,
     };
     if let Err(error) = &outcome {
-        serving.end_after_failure(error).await;
+        let _ = serving.end_after_failure(error).await;
     }
     outcome.unwrap_or(Ending::InOrder)
 }

@@ -40,6 +40,7 @@ fn check(Survey { settings, member, obstacles }: Survey) -> Stop {
         Ok(()) => Stop::refused("remove the obstacles before you stop etcd"),
         Err(error) => Stop::refused(format_args!("{} cannot be migrated: {error}", dir.display())),
     };
-    table.report();
+    // The refusal gives the exit code.
+    let _ = table.report();
     obstacles.into_usage_error().unwrap_or(refusal)
 }

@@ -311,28 +311,28 @@ impl DbReader {
 #[derive(Debug)]
 struct Beside(Backend);
 
-fn refused() -> io::Error {
-    io::Error::other("the file is only read")
+fn refused() -> BackendError {
+    io::Error::other("the file is only read").into()
 }
 
 impl redb::StorageBackend for Beside {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.0.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.0.read(offset, out)
     }
 
-    fn set_len(&self, _: u64) -> io::Result<()> {
+    fn set_len(&self, _: u64) -> Result<(), BackendError> {
         Err(refused())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Err(refused())
     }
 
-    fn write(&self, _: u64, _: &[u8]) -> io::Result<()> {
+    fn write(&self, _: u64, _: &[u8]) -> Result<(), BackendError> {
         Err(refused())
     }
 

@@ -506,8 +506,7 @@ impl DbReader {
             let user_key = layout::unescape(prefix)?;
 
             let end = layout::after_key(prefix);
-            let has_older_row =
-                self.index.range::<&[u8]>(key.value()..end.as_slice()).in_table("index")?.next().is_some();
+            let has_older_row = self.index.range(key.value()..end.as_slice()).in_table("index")?.next().is_some();
             let has_newer_row = || {
                 let newest = self.get(&user_key, RevisionPair::MAX)?;
                 let own = layout::read_index_row(key.value(), row.value())?.newest(RevisionPair::MAX)?;

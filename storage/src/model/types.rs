@@ -21,28 +21,34 @@ macro_rules! number {
 
 number!(
     /// A lease's id, chosen by the client or by the store; never 0.
-    LeaseId(i64), "{:016x}"
+    LeaseId(i64),
+    "{:016x}"
 );
 number!(
     /// The position of a frame in the WAL: 1 for the first frame, one more per frame. It is no revision: a frame
     /// contains any number of commands, and each may make a revision.
-    Position(u64), "{}"
+    Position(u64),
+    "{}"
 );
 number!(
     /// The id of a WAL. It shows whether a frame belongs to that WAL.
-    WalId(u64), "{:016x}"
+    WalId(u64),
+    "{:016x}"
 );
 number!(
     /// The id of a member of a cluster, as the writer of a frame or the source of an alarm.
-    MemberId(u64), "{:016x}"
+    MemberId(u64),
+    "{:016x}"
 );
 number!(
     /// A random id of the process that writes for a member. It changes with each start.
-    WriterId(u64), "{:016x}"
+    WriterId(u64),
+    "{:016x}"
 );
 number!(
     /// The id of a watch on its stream. It may be negative, but not -1.
-    WatchId(i64), "{}"
+    WatchId(i64),
+    "{}"
 );
 
 impl Position {

@@ -1,6 +1,6 @@
 module sternpost/tests/kubernetes/1.34
 
-go 1.26.0
+go 1.27.0
 
 require (
 	k8s.io/kubectl v0.34.4

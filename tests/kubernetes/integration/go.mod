@@ -1,7 +1,7 @@
 // To update this file, run `go list -mod=mod -test -deps` on the two packages in `run`. `go mod tidy` would empty it.
 module sternpost/tests/kubernetes/integration
 
-go 1.26.0
+go 1.27.0
 
 require (
 	k8s.io/kubectl v0.37.2

@@ -200,7 +200,8 @@ impl Destination {
     pub(super) fn clock_library(&self) -> PathBuf {
         let library = self.scratch.path().join("shifted_clock.so");
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/backups/shifted_clock.c");
-        assert!(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).status().unwrap().success());
+        let flags = ["-std=gnu23", "-shared", "-fPIC", source, "-o"];
+        assert!(Command::new("cc").args(flags).arg(&library).status().unwrap().success());
         library
     }
 

@@ -14,7 +14,7 @@ use super::destination::{AZURE_KEY, Contents, Destination, VARIABLES, check_has,
 
 const NO_TOOLS: &str = "tests/process/backups/run installs its tools";
 
-/// The directory with `weed`, `rclone`, `minio`, `azurite-blob`, `node`, `age` and `etcdutl`.
+/// The directory with `weed`, `rclone`, `minio`, `azurite-blob`, `age` and `etcdutl`.
 fn tools() -> Option<PathBuf> {
     std::env::var_os("STERNPOST_TEST_BACKUP_TOOLS").map(PathBuf::from)
 }
@@ -133,13 +133,13 @@ async fn azurite_keeps_a_backup_whole() {
         ..Destination::directory()
     };
 
-    let mut command = Command::new(tools.join("node"));
+    let mut command = Command::new("node");
     command.arg(tools.join("azurite-blob")).current_dir(destination.scratch.path());
     command.args(["--disableTelemetry", "--blobHost", "127.0.0.1", "--blobPort", &port.to_string()]);
     let _server = BucketServer::start(command.env("AZURITE_ACCOUNTS", format!("test:{AZURE_KEY}")), port).await;
     check_has(&destination.run("list", &[]).unwrap_err(), "the container does not exist");
 
-    let mut create = Command::new(tools.join("node"));
+    let mut create = Command::new("node");
     create.envs(VARIABLES).env("NODE_PATH", tools.join("../lib/node_modules"));
     create.args(["--eval", CREATE_CONTAINER, &endpoint]).run().printed();
     check_whole_life(&destination).await.unwrap();

@@ -106,7 +106,7 @@ impl OpenCalls {
             return 0;
         }
         let mut granted = 0;
-        let _ = self.budget.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |all| {
+        let _ = self.budget.bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, |all| {
             let others = all - before;
             granted = wanted.min(self.budget.bytes_max - others);
             Some(others + granted)

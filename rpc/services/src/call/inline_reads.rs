@@ -48,7 +48,7 @@ impl InlineReads {
 
 /// False if the counter was zero already.
 fn count_down(counter: &AtomicU32) -> bool {
-    counter.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+    counter.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
 }
 
 #[cfg(test)]

@@ -6,6 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use redb::BackendError;
+
 use crate::db::file::guard::PageGuard;
 use crate::db::file::pacer::{Pacer, WriteBackStep};
 use crate::db::file::page;
@@ -176,12 +178,12 @@ impl Backend {
 }
 
 impl redb::StorageBackend for Backend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.check()?;
-        self.0.file.len()
+        Ok(self.0.file.len()?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.check()?;
         self.0.bytes_read.fetch_add(out.len() as u64, Relaxed);
         match &self.0.guard {
@@ -195,7 +197,7 @@ impl redb::StorageBackend for Backend {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.check_change()?;
         let mut space = self.space();
         self.0.file.set_len(len)?;
@@ -208,13 +210,14 @@ impl redb::StorageBackend for Backend {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.check_change()?;
         self.0.unsynced.write_back(&*self.0.file)?;
-        if self.0.skips_syncs.load(Relaxed) { self.0.file.write_behind() } else { self.0.file.sync() }
+        let synced = if self.0.skips_syncs.load(Relaxed) { self.0.file.write_behind() } else { self.0.file.sync() };
+        Ok(synced?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.check_change()?;
         self.before_write(offset.saturating_add(data.len() as u64))?;
         self.0.bytes_written.fetch_add(data.len() as u64, Relaxed);
@@ -222,7 +225,7 @@ impl redb::StorageBackend for Backend {
         if let Some(guard) = &self.0.guard {
             guard.record_write(offset, data);
         }
-        self.0.file.write_at(offset, data)
+        Ok(self.0.file.write_at(offset, data)?)
     }
 }
 
@@ -302,7 +305,7 @@ mod tests {
         backend.set_len(32 << 20).expect("that takes no blocks");
         disk.set_capacity(18 << 20);
         let behind_a_gap = || backend.write(19 << 20, &[1; 4096]);
-        assert_eq!(behind_a_gap().map_err(|error| error.kind()), Err(io::ErrorKind::StorageFull));
+        std::assert_matches!(behind_a_gap(), Err(BackendError::Io(error)) if error.kind() == io::ErrorKind::StorageFull);
         backend.allow_ahead(1 << 20);
         behind_a_gap().expect("one page fits");
     }

@@ -17,7 +17,7 @@
 //!
 //! # What this code assumes of redb
 //!
-//! redb promises only its file format. This code also relies on the following behaviour of redb 4.6.0, so `Cargo.toml`
+//! redb promises only its file format. This code also relies on the following behaviour of redb 5.0.1, so `Cargo.toml`
 //! admits no other version. If one of these assumptions broke, a sound file could count as corrupt. The tests are in
 //! `db/tests/`.
 //!

@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use redb::WriteTransaction;
+use redb::{ReadableTable, WriteTransaction};
 
 use super::{CountBasis, KeptHistorySize};
 use crate::db::DbReader;
@@ -70,7 +70,7 @@ impl StoredRows {
         let table = &mut txn.open_table(META).in_table("meta")?;
         if std::mem::take(&mut self.has_leftovers) {
             let names = STRETCHES.as_bytes()..AFTER_STRETCHES.as_bytes();
-            table.retain_in::<&[u8], _>(names, |_, _| false).in_table("meta")?;
+            table.retain_in(names, |_, _| false).in_table("meta")?;
         }
 
         let mut outdated = std::mem::take(&mut self.stretches);
@@ -106,7 +106,7 @@ impl DbReader {
         let is_current = read_row(&table, FINGERPRINT, |row| row.array()).is_ok_and(|found| Digest(found) == expected);
 
         let mut kept_size = KeptHistorySize::default();
-        for row in table.range::<&[u8]>(STRETCHES.as_bytes()..AFTER_STRETCHES.as_bytes()).in_table("meta")? {
+        for row in table.range(STRETCHES.as_bytes()..AFTER_STRETCHES.as_bytes()).in_table("meta")? {
             let (key, row) = row.in_table("meta")?;
             let oldest_retained = kept_size.stretches.last().map_or(Revision::FIRST, |previous| previous.upto);
             match layout::unseal("meta", key.value(), row.value()).and_then(decode) {

@@ -3,6 +3,7 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
+use redb::ReadableTable;
 
 use crate::db::DbReader;
 use crate::db::file::errors::InTable;
@@ -16,8 +17,7 @@ impl DbReader {
         let prefix = lease.0.to_be_bytes();
         let next = lease.0.cast_unsigned().checked_add(1).map(u64::to_be_bytes);
         let end = next.as_ref().map_or(Bound::Unbounded, |next| Bound::Excluded(next.as_slice()));
-        let mut rows =
-            self.lease_keys.range::<&[u8]>((Bound::Included(prefix.as_slice()), end)).in_table("lease_keys")?;
+        let mut rows = self.lease_keys.range((Bound::Included(prefix.as_slice()), end)).in_table("lease_keys")?;
         let mut keys = Vec::new();
         for row in [rows.next(), rows.next_back()].into_iter().flatten() {
             let (key, row) = row.in_table("lease_keys")?;
@@ -38,7 +38,7 @@ impl DbReader {
         let prefix = lease.0.to_be_bytes();
         let first = [&prefix, start].concat();
         let mut keys = Vec::new();
-        for row in self.lease_keys.range::<&[u8]>(first.as_slice()..).in_table("lease_keys")?.take(limit) {
+        for row in self.lease_keys.range(first.as_slice()..).in_table("lease_keys")?.take(limit) {
             let (key, row) = row.in_table("lease_keys")?;
             let Some(user_key) = key.value().strip_prefix(&prefix) else { break };
             layout::unseal("lease_keys", key.value(), row.value())?.end()?;

@@ -3,6 +3,7 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
+use redb::ReadableTable;
 
 use super::row_owner::RowOwner;
 use crate::db::file::errors::InTable;
@@ -79,7 +80,7 @@ impl DbReader {
     ) -> Result<bool, Error> {
         let bounds = [revision_range.0, revision_range.1].map(|bound| bound.map(layout::change_key));
         let [low, high] = bounds.each_ref().map(|bound| bound.as_ref().map(|key| key.as_slice()));
-        let mut rows = self.changes.range::<&[u8]>((low, high)).in_table("history")?;
+        let mut rows = self.changes.range((low, high)).in_table("history")?;
         while let Some(row) = if newest_first { rows.next_back() } else { rows.next() } {
             let (row_key, row) = row.in_table("history")?;
             if layout::is_chunk(row_key.value()) {

@@ -50,7 +50,7 @@ fn is_tombstone_in(
     let prefix = layout::key_prefix(key);
     let start = layout::index_key(&prefix, at);
     let end = layout::after_key(&prefix);
-    let Some(row) = index.range::<&[u8]>(start.as_slice()..end.as_slice()).in_table("index")?.next() else {
+    let Some(row) = index.range(start.as_slice()..end.as_slice()).in_table("index")?.next() else {
         return Ok(None);
     };
     let (key, row) = row.in_table("index")?;

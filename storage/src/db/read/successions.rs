@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use redb::ReadableTable;
 
 use super::decoding::CHAIN_MAX;
 use super::scan::ScannedRows;

@@ -9,6 +9,8 @@ use std::ops::Bound;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+use redb::ReadableTable;
+
 use crate::db::file::errors::InTable;
 use crate::db::file::panics::catch_redb_panic;
 use crate::db::read::scan::ScannedRows;
@@ -258,7 +260,7 @@ impl CorruptDb {
             let mut last = last;
             let mut bytes = 0;
             let from = from.as_ref().map(Vec::as_slice);
-            for row in table.open(reader)?.range::<&[u8]>((from, Bound::Unbounded)).in_table(table.name())? {
+            for row in table.open(reader)?.range((from, Bound::Unbounded)).in_table(table.name())? {
                 let (key, row) = row.in_table(table.name())?;
                 let key = key.value().to_vec();
                 let row = row.value().to_vec();
@@ -295,7 +297,7 @@ impl CorruptDb {
             let above = above.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
             let upto = below.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
             let mut last: Option<Vec<u8>> = None;
-            for row in table.open(reader)?.range::<&[u8]>((above, upto)).in_table(table.name())?.rev() {
+            for row in table.open(reader)?.range((above, upto)).in_table(table.name())?.rev() {
                 let (key, row) = row.in_table(table.name())?;
                 let key = key.value().to_vec();
                 let row = row.value().to_vec();
@@ -330,7 +332,7 @@ impl CorruptDb {
                 let candidate = candidate.clone();
                 move |reader| {
                     let rows = table.open(reader)?;
-                    let mut range = rows.range::<&[u8]>(candidate.as_slice()..).in_table(table.name())?;
+                    let mut range = rows.range(candidate.as_slice()..).in_table(table.name())?;
                     let first = range.next().transpose().in_table(table.name())?;
                     Ok(first.map(|(key, _)| key.value().to_vec()))
                 }

@@ -71,7 +71,7 @@ impl<'t> IndexTables<'t> {
     pub(crate) fn has_kept_rows(&self, prefix: &[u8]) -> Result<bool, Error> {
         let Some(kept) = &self.kept else { return Ok(false) };
         let end = layout::after_key(prefix);
-        let first = kept.table.range::<&[u8]>(prefix..end.as_slice()).in_table("index")?.next();
+        let first = kept.table.range(prefix..end.as_slice()).in_table("index")?.next();
         Ok(first.transpose().in_table("index")?.is_some())
     }
 

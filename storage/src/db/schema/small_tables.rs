@@ -234,7 +234,7 @@ impl DbReader {
     pub(crate) fn mark_at(&self, time_ms: u64) -> Result<Option<(u64, Revision)>, Error> {
         let table = self.open_table(TableId::Marks)?;
         let bound = time_ms.to_be_bytes();
-        let Some(row) = table.range::<&[u8]>(..=bound.as_slice()).in_table("marks")?.next_back() else {
+        let Some(row) = table.range(..=bound.as_slice()).in_table("marks")?.next_back() else {
             return Ok(None);
         };
         let (key, row) = row.in_table("marks")?;

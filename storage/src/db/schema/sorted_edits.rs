@@ -113,7 +113,7 @@ fn rewrite(table: &mut RawTable<'_>, name: &'static str, run: &[Edit], edited: &
         }
         false
     };
-    table.retain_in::<&[u8], _>(first.as_slice()..=last.as_slice(), take_out).in_table(name)?;
+    table.retain_in(first.as_slice()..=last.as_slice(), take_out).in_table(name)?;
     outcome?;
     edits.try_for_each(|edit| edited(edit, None))?;
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kit::Rng;
+use redb::ReadableTable;
 
 use super::*;
 use crate::db::schema::{layout, tables, transaction};

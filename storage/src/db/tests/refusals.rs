@@ -77,7 +77,7 @@ fn the_format_before_is_read_and_becomes_this_one() {
         altered(|txn| drop(txn.open_table(tables::META).unwrap().insert(&b"format"[..], older.as_slice()).unwrap()));
     let format = |db: &Db| {
         let txn = db.database.begin_read().unwrap();
-        let row = txn.open_table(tables::META).unwrap().get(&b"format"[..]).unwrap().unwrap();
+        let row = txn.open_table(tables::META).unwrap().get_owned(&b"format"[..]).unwrap().unwrap();
         layout::unseal("meta", b"format", row.value()).unwrap().u32().unwrap()
     };
     let db = reopen(&disk);

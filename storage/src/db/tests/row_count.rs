@@ -62,7 +62,7 @@ fn a_key_with_many_versions_needs_the_reserve_of_one() {
 fn only_a_file_that_an_earlier_release_has_changed_is_walked() {
     let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
     let db = filled(&fs, 40, 300);
-    let outdated = db.reader().unwrap().txn.open_table(tables::META).unwrap().get(&b"space"[..]).unwrap();
+    let outdated = db.reader().unwrap().txn.open_table(tables::META).unwrap().get_owned(&b"space"[..]).unwrap();
     let outdated = outdated.map(|row| row.value().to_vec()).unwrap();
     db.flush(&memtable(2, -1, vec![put("more", 1 << 20, vec![1; 9000])]), Garbage::Drop).unwrap();
     let count = *db.row_count();

@@ -129,7 +129,7 @@ fn readable(disk: &MemoryDisk, rows: &Arc<Vec<Row>>) -> Option<Vec<Option<Vec<u8
         let reader = DbReader::of_file(&fs, &path(), SMALL_CACHE_BYTES)?;
         let mut found: Vec<_> = try_everything(&reader)?.1.into_iter().map(|(_, _, row)| Some(row)).collect();
         for (table, key, _) in rows.iter() {
-            let row = reader.open_table(*table)?.get(key.as_slice()).in_table(table.name())?;
+            let row = reader.open_table(*table)?.get_owned(key.as_slice()).in_table(table.name())?;
             found.push(row.map(|row| row.value().to_vec()));
         }
         Ok::<_, Error>(found)

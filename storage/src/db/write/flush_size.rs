@@ -117,7 +117,7 @@ fn bytes_between(
     to: &[u8],
 ) -> Result<u64, Error> {
     let mut bytes = 0;
-    for row in table.range::<&[u8]>(from..to).in_table(id.name())? {
+    for row in table.range(from..to).in_table(id.name())? {
         let (key, row) = row.in_table(id.name())?;
         bytes += (key.value().len() + row.value().len()) as u64 + ROW_BYTES;
         if bytes >= LEAF_BYTES_MIN {

@@ -85,7 +85,7 @@ impl Moves {
             pages += match run {
                 Run::Short(keys) => keys.len(),
                 Run::Long { first, last, rows } => {
-                    let among = target.range::<&[u8]>(first.as_slice()..=last.as_slice()).in_table("index")?;
+                    let among = target.range(first.as_slice()..=last.as_slice()).in_table("index")?;
                     1 + among.take(*rows).count()
                 }
             };
@@ -187,7 +187,7 @@ fn move_runs(moves: &Moves, from: &mut IndexTable<'_>, to: &mut IndexTable<'_>) 
             }
             Run::Long { first, last, .. } => {
                 let range = first.as_slice()..=last.as_slice();
-                for row in from.extract_from_if::<&[u8], _>(range, |_, _| true).in_table("index")? {
+                for row in from.extract_if(range, |_, _| true).in_table("index")? {
                     let (key, row) = row.in_table("index")?;
                     insert(key.value(), row.value())?;
                 }

@@ -342,7 +342,7 @@ fn next_visits(
     let start = layout::change_key(cursor);
     let end = layout::change_key(RevisionPair::last_of(upto));
     let mut key_bytes = 0;
-    for row in changes.table.range::<&[u8]>(start.as_slice()..=end.as_slice()).in_table("history")? {
+    for row in changes.table.range(start.as_slice()..=end.as_slice()).in_table("history")? {
         let (row_key, row) = row.in_table("history")?;
         // A long value continues in further rows, which are no versions.
         if layout::is_chunk(row_key.value()) {

@@ -43,7 +43,7 @@ impl Keyspace {
             let limit = keyspace.inner.shared.queue.half_limit();
             let count = |permits| (permits < limit).then_some(permits + 1);
             let permits = &keyspace.inner.write_permits;
-            keyspace.claim_capacity(|| permits.fetch_update(Ordering::SeqCst, Ordering::SeqCst, count).is_ok()).await?;
+            keyspace.claim_capacity(|| permits.try_update(Ordering::SeqCst, Ordering::SeqCst, count).is_ok()).await?;
             Ok(WritePermit { keyspace })
         })
     }

@@ -26,7 +26,7 @@ impl ReadPermit for Sparing {
     fn go_on(&self, bytes: usize) -> Result<(), Error> {
         self.bytes.fetch_add(bytes, Ordering::SeqCst);
         let one_less = |left: usize| left.checked_sub(1);
-        self.left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_less).map(drop).map_err(|_| REFUSAL)
+        self.left.try_update(Ordering::SeqCst, Ordering::SeqCst, one_less).map(drop).map_err(|_| REFUSAL)
     }
 }
 

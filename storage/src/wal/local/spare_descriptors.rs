@@ -21,7 +21,7 @@ impl SpareDescriptor {
     /// Nothing is evicted at the limit: a list visits all files in turn, so it would evict each before its next use.
     pub(super) fn take() -> Option<SpareDescriptor> {
         let one_more = |taken: usize| (taken < LIMIT.load(Relaxed)).then_some(taken + 1);
-        TAKEN.fetch_update(Relaxed, Relaxed, one_more).ok().map(|_| SpareDescriptor(()))
+        TAKEN.try_update(Relaxed, Relaxed, one_more).ok().map(|_| SpareDescriptor(()))
     }
 
     /// For a file that is open already, and whose data would be lost by closing it.

@@ -172,7 +172,11 @@ impl Tape {
             let mut view = View::open(self, &channel);
             view.journal = true;
             view.create(1, everything(last() + 1));
-            while last() < self.upto.load(Ordering::SeqCst) && view.next().await.is_some() {}
+            while last() < self.upto.load(Ordering::SeqCst) {
+                if view.next().await.is_none() {
+                    break;
+                }
+            }
             view.close();
             self.rest().await;
         }

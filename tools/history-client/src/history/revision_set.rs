@@ -20,7 +20,7 @@ pub enum RevisionSetError {
 impl RevisionSet {
     pub fn span(first: i64, last: i64) -> RevisionSet {
         assert!(first <= last);
-        RevisionSet(vec![first..=last])
+        RevisionSet(vec![RangeInclusive::new(first, last)])
     }
 
     /// Adds a revision. The last range grows if it ends at `previous`: nothing between the two matters.

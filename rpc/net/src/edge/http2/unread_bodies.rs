@@ -190,7 +190,7 @@ impl BufferedBody {
             && !self.source.is_end_stream()
         {
             let one_less = |frames: usize| frames.checked_sub(1);
-            let _ = self.counts.small_frames.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
+            let _ = self.counts.small_frames.try_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
         }
         polled
     }
