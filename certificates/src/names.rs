@@ -12,8 +12,15 @@ use crate::certificate::is_plain_id;
 /// Decodes a subject or an issuer.
 pub(crate) fn directory_name(encoded: AnyRef<'_>) -> Option<Name> {
     let name: Name = encoded.decode_as().ok()?;
-    let is_well_formed = name.iter().all(|attribute| is_plain_id(&attribute.oid) && text(&attribute.value).is_some());
+    let is_well_formed = name.iter().all(|attribute| is_plain_id(&attribute.oid) && is_allowed(&attribute.value));
     is_well_formed.then_some(name)
+}
+
+/// Go admits a value of any type, and checks the text of those that it reads.
+fn is_allowed(value: &Any) -> bool {
+    use Tag::{BmpString, Ia5String, NumericString, PrintableString, Utf8String};
+    !matches!(value.tag(), Utf8String | BmpString | Ia5String | NumericString | PrintableString)
+        || text(value).is_some()
 }
 
 /// The text of an attribute, in any string type that Go reads.

@@ -131,6 +131,17 @@ fn below_any_constraint_every_name_must_be_comparable() {
 }
 
 #[test]
+fn a_name_may_have_a_value_that_is_no_text_but_no_malformed_text() {
+    let is_read = |tag: u8, byte: u8| {
+        let name = [0x30, 12, 0x31, 10, 0x30, 8, 6, 3, 0x55, 4, 10, tag, 1, byte];
+        crate::names::directory_name(der::Decode::from_der(&name).expect("DER")).is_some()
+    };
+    let [bits, utf8, printable, visible] = [3, 12, 19, 26];
+    assert!(is_read(printable, b'a') && is_read(visible, b'a') && is_read(bits, 0));
+    assert!(!is_read(printable, b'_') && !is_read(utf8, 0xff));
+}
+
+#[test]
 fn a_policy_may_be_a_uuid() {
     let uuid = [&[105][..], &[0x83; 18], &[1]].concat();
     check(&[&[policy(&uuid)], &[policy(&uuid), requires_policy_after(0)], &[policy(&uuid)]], ACCEPTED);

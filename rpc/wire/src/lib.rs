@@ -14,7 +14,7 @@ pub mod raw_reply;
 pub mod status;
 
 /// The version of the etcd API that is spoken.
-pub const API_VERSION: &str = "3.7.3";
+pub const API_VERSION: &str = "3.7.5";
 /// The version of the storage format that clients are told, as etcd 3.7 names its own.
 pub const STORAGE_VERSION: &str = "3.7.0";
 /// The header that marks a transaction as part of an undo. It has the revision that the undo goes back to.

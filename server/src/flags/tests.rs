@@ -497,7 +497,7 @@ fn version_and_help_are_printed() {
     let Err(Stop::Print(version)) = read("--version", &[]) else { panic!("no version") };
     assert_eq!(
         version,
-        format!("sternpost {}\netcd API: 3.7.3\netcd Version: 3.7.3\nGit SHA: unknown", env!("CARGO_PKG_VERSION"))
+        format!("sternpost {}\netcd API: 3.7.5\netcd Version: 3.7.5\nGit SHA: unknown", env!("CARGO_PKG_VERSION"))
     );
     for line in ["--help", "-help"] {
         let Err(Stop::Print(help)) = read(line, &[]) else { panic!("no help") };

@@ -69,7 +69,11 @@ func (g *generator) spelled(value string) []byte {
 		return units
 	}
 	if g.odd() && g.chance(30) {
-		return pick(g, tagged(tagUniversal, wide(4)), text(tagNumeric, value), tagged(tagBMP, wide(2), []byte{0}), tagged(tagBMP, wide(2), []byte{0xd8, 0}))
+		odd := pick(g, tagged(tagUniversal, wide(4)), text(tagNumeric, value), tagged(tagBMP, wide(2), []byte{0}), tagged(tagBMP, wide(2), []byte{0xd8, 0}))
+		if odd[0] == tagUniversal {
+			g.mayRefuse(beyondLimits)
+		}
+		return odd
 	}
 	return pick(g, text(tagUTF8, value), text(tagPrintable, value), text(tagIA5, value), text(tagTeletex, value),
 		tagged(tagBMP, wide(2)), tagged(tagBMP, wide(2), []byte{0, 0}))

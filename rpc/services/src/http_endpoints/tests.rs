@@ -154,7 +154,7 @@ async fn a_failed_check_is_always_told_in_full() {
 async fn other_pages() {
     let well = well();
     let version = ask(&well, "GET", "/version").await;
-    let etcd = r#""etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0""#;
+    let etcd = r#""etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0""#;
     check(&version, 200, &format!(r#"{{{etcd},"sternpost":"{}","commit":"unknown"}}"#, env!("CARGO_PKG_VERSION")));
     assert_eq!(version.1, "application/json");
     check(&ask(&well, "POST", "/version").await, 405, "Method Not Allowed\n");

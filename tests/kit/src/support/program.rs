@@ -3,13 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 
-/// The program `sternpost` that cargo built with this test, whose own program lies in `deps/` beside it.
+/// The program `sternpost` that cargo built with this test, whose own program lies in a folder below it.
 pub fn program() -> PathBuf {
     let test = std::env::current_exe().expect("this program has a name");
-    let profile = test.ancestors().nth(2).expect("a test lies in a profile's directory");
-    let program = profile.join("sternpost");
-    assert!(program.exists(), "{} is not built", program.display());
-    program
+    let program = test.ancestors().map(|folder| folder.join("sternpost")).find(|path| path.is_file());
+    program.unwrap_or_else(|| panic!("no program sternpost is built in a folder above {}", test.display()))
 }
 
 /// The program with the words of `line` as its arguments. Add paths with `arg`, because they may contain spaces.
