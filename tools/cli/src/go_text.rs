@@ -1,5 +1,7 @@
 //! Spells texts and durations as Go does, for output that scripts know from etcdctl.
 
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
+
 /// Any bytes in double quotes, as `%q` prints them.
 pub(crate) fn quoted(bytes: &[u8]) -> String {
     let mut out = String::from('"');
@@ -26,9 +28,9 @@ fn push_escaped(out: &mut String, letter: char) {
     }
 }
 
-/// Rust escapes the same categories as Go, and also a combining mark that begins a text.
+/// Rust's own escapes also cover the marks that Hindi or Thai are written with.
 fn is_printable(letter: char) -> bool {
-    format!("a{letter}").escape_debug().count() == 2
+    !matches!(letter.general_category_group(), GeneralCategoryGroup::Separator | GeneralCategoryGroup::Other)
 }
 
 #[cfg(test)]
