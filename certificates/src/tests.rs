@@ -124,7 +124,8 @@ fn other_constraints_hold_beside_those_that_webpki_lacks() {
 
 #[test]
 fn below_any_constraint_every_name_must_be_comparable() {
-    for name in [uri("urn:a"), uri("https://10.0.0.1"), email("nobody"), dns("a..org")] {
+    let mapped = tagged(0x87, &std::net::Ipv4Addr::new(10, 0, 0, 1).to_ipv6_mapped().octets());
+    for name in [uri("urn:a"), uri("https://10.0.0.1"), email("nobody"), dns("a..org"), mapped] {
         check_names(excludes(&[tagged(0x87, &[10, 0, 0, 0, 255, 0, 0, 0])]), std::slice::from_ref(&name), INCOMPARABLE);
         check(&[&[], &[names(&[name])]], ACCEPTED);
     }

@@ -41,6 +41,9 @@ func (g *generator) basics(c *certificate, level int) {
 	organization := g.spelled("acme")
 	if g.odd() {
 		organization = pick(g, text(tagPrintable, "ACME"), text(tagTeletex, "acme"), text(tagPrintable, "ac_me"), text(tagVisible, "acme"))
+		if organization[0] == tagVisible && g.constrainsDirectories {
+			g.mayRefuse(incomparable)
+		}
 	}
 	c.subject = sequence(attribute(10, organization), attribute(3, g.spelled(fmt.Sprint(g.number, " ", c.label))))
 	g.note("%s: subject %x", c.label, c.subject)
@@ -160,7 +163,7 @@ func (g *generator) altName() []byte {
 			text(tagURI, "urn:example.org"), text(tagURI, "https://10.0.0.1/"), text(tagURI, "https://[::1]:1/"), text(tagURI, "https://a b/"),
 			text(tagURI, "https://example.org/%zz"), text(tagURI, "https://example.org:x/"), text(tagURI, ":a"),
 			text(tagEmail, "nobody"), text(tagEmail, `"a b"@example.org`), text(tagEmail, "a..b@example.org"), text(tagEmail, "a(@example.org"),
-			tagged(tagIP, net.ParseIP("::ffff:10.0.0.1")), tagged(tagIP, []byte{10, 0, 0}), tagged(tagID, []byte{42, 3}))
+			tagged(tagIP, []byte{10, 0, 0}), tagged(tagID, []byte{42, 3}))
 	}
 
 	host := pick(g, "example.org", "a.example.org", "A.Example.ORG", "b.a.example.org", "badexample.org", "other.net")
@@ -227,6 +230,7 @@ func (g *generator) base(isPermitted bool) []byte {
 	case 3, 4:
 		return network(pick(g, "127.0.0.0/8", "127.0.0.1/32", "0.0.0.0/0", "10.0.0.0/16", "10.0.0.0/8", "fd00::/8", "::/0"))
 	case 5:
+		g.constrainsDirectories = true
 		organization := pick(g, "acme", "other")
 		if isPermitted != (organization == "acme") {
 			g.mayRefuse(directoryName)

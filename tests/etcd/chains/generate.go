@@ -38,6 +38,8 @@ type generator struct {
 	hosts, permittedHosts []string
 	// There is one RSA key, so a chain draws it only once.
 	hasRSA bool
+	// A certificate drawn so far has a name constraint with a dirName.
+	constrainsDirectories bool
 }
 
 func (g *generator) chance(percent int) bool { return g.IntN(100) < percent }
