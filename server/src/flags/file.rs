@@ -86,20 +86,15 @@ type Entries = BTreeMap<String, Value>;
 
 /// Parses a file. The error is one line, and means that the file is no YAML with keys.
 pub(super) fn parse(text: &str) -> Result<FileContents, String> {
-    let read = |duplicate_keys: DuplicateKeyPolicy| {
-        let options = serde_saphyr::options! { with_snippet: false, duplicate_keys: duplicate_keys };
-        let top = serde_saphyr::from_str_with_options::<Option<Entries>>(text, options);
-        top.map_err(|error| error.to_string().replace('\n', " "))
-    };
     let mut contents = FileContents::default();
-    let top = read(DuplicateKeyPolicy::LastWins)?;
-    if let Err(duplicate) = read(DuplicateKeyPolicy::Error) {
+    let top = read(text, DuplicateKeyPolicy::LastWins)?;
+    if let Err(duplicate) = read(text, DuplicateKeyPolicy::Error) {
         // The parser's text ends with advice for programmers.
         let duplicate = duplicate.replace(", set DuplicateKeyPolicy in Options if acceptable", "");
         contents.warnings.push(format!("{duplicate}; the last one counts, as in etcd"));
     }
 
-    for (key, value) in top.unwrap_or_default() {
+    for (key, value) in top {
         contents.add_top(&key.to_ascii_lowercase(), value);
     }
     for key in std::mem::take(&mut contents.unknown) {
@@ -109,6 +104,28 @@ pub(super) fn parse(text: &str) -> Result<FileContents, String> {
         }
     }
     Ok(contents)
+}
+
+/// The entries of the one document that is not empty.
+fn read(text: &str, duplicate_keys: DuplicateKeyPolicy) -> Result<Entries, String> {
+    let options = serde_saphyr::options! {
+        with_snippet: false, duplicate_keys: duplicate_keys, lowercase_radix_prefixes_only: true
+    };
+    let mut documents = serde_saphyr::from_multiple_with_options::<Entries>(text, options).map_err(|error| {
+        let why = error.to_string().replace('\n', " ");
+        let is_about_a_value =
+            ["expected any value", "non-finite", "untagged enum"].iter().any(|part| why.contains(part));
+        match error.location().filter(|_| is_about_a_value) {
+            Some(place) => {
+                format!("the value at line {} cannot be read; if it is text, put it in quotes", place.line())
+            }
+            None => why,
+        }
+    })?;
+    if documents.len() > 1 {
+        return Err("it has several YAML documents; remove the --- between them".to_owned());
+    }
+    Ok(documents.pop().unwrap_or_default())
 }
 
 impl FileContents {
@@ -234,6 +251,7 @@ mod tests {
         check("name: 5\nauto-compaction-retention: 1\n", &[("name", "5"), ("auto-compaction-retention", "1")]);
         check("log-outputs: [stderr, stdout]\n", &[("log-outputs", "stderr,stdout")]);
         check("name: 'a: b # c'\ndata-dir: \"/d\\u0020e\"\n", &[("name", "a: b # c"), ("data-dir", "/d e")]);
+        check("---\nname: 0X1F\n---\n", &[("name", "0X1F")]);
         check("discovery-srv:\nname: ''\nwal-dir: ~\n", &[]);
     }
 
@@ -354,6 +372,13 @@ mod tests {
         check_refused("name: {a: b}\n", "name: one value");
         let twice = "watch-progress-notify-interval: 1\nexperimental-watch-progress-notify-interval: 2\n";
         check_refused(twice, "set twice");
+        for value in ["202701080000001234567", "12e45678", "{{ name }}"] {
+            check_refused(
+                &format!("data-dir: /d\nname: {value}\n"),
+                "line 2 cannot be read; if it is text, put it in quotes",
+            );
+        }
+        check_refused("name: a\n---\ndata-dir: /d\n", "several YAML documents");
         check_refused("- name\n", "");
         check_refused("name: [a\n", "");
         check_refused("just text\n", "");
