@@ -115,12 +115,10 @@ fn read(text: &str, duplicate_keys: DuplicateKeyPolicy) -> Result<Entries, Strin
         let why = error.to_string().replace('\n', " ");
         let is_about_a_value =
             ["expected any value", "non-finite", "untagged enum"].iter().any(|part| why.contains(part));
-        match error.location().filter(|_| is_about_a_value) {
-            Some(place) => {
-                format!("the value at line {} cannot be read; if it is text, put it in quotes", place.line())
-            }
-            None => why,
+        if is_about_a_value && let Some(place) = error.location() {
+            return format!("the value at line {} cannot be read; if it is text, put it in quotes", place.line());
         }
+        why
     })?;
     if documents.len() > 1 {
         return Err("it has several YAML documents; remove the --- between them".to_owned());
