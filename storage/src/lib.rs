@@ -102,7 +102,7 @@ pub mod migration {
 pub mod upkeep {
     pub use crate::keyspace::kept_history::compaction_plan::{CompactionCause, CompactionPlan, CompactionRule};
     pub use crate::keyspace::maintenance::auto_compaction::settings::{EarlyCompaction, UpkeepEvent, UpkeepSettings};
-    pub use crate::keyspace::server::space_use::RefusedPuts;
+    pub use crate::keyspace::server::space_use::{RefusedPuts, SpaceByKind};
     pub use crate::mvcc::apply::time::ClockCorrection;
     pub use crate::mvcc::read::times::begins_undated;
 }

@@ -277,7 +277,7 @@ impl Retention {
     }
 
     /// `Remedy::Sweep` if the sweep may still free space, or if the count may find kept history to drop.
-    pub(super) fn pending_sweep(&self) -> Option<Remedy> {
+    pub(crate) fn pending_sweep(&self) -> Option<Remedy> {
         if self.sweep_is_due() || self.count_is_due() || self.is_pinned() { Some(Remedy::Sweep) } else { None }
     }
 

@@ -61,25 +61,24 @@ impl Overview {
     }
 
     fn space(&self, full_store: String) -> pb::OverviewSpace {
-        let space = self.context.keyspace.maintenance().space_use();
+        let space = self.context.keyspace.maintenance().space_by_kind();
         let limit = data_limit(&self.context.keyspace, self.context.config.quota_bytes);
-        let (old_bytes, compacted_bytes) = self.context.keyspace.maintenance().old_version_bytes();
         let retention = self.context.config.history_retention.unwrap_or_default();
 
-        // Compacted versions in memory are shown as the next flush leaves them: dropped, or as kept history.
+        // Compacted versions are shown as they will end: dropped, or as kept history.
         let (used_bytes, history_bytes) = if retention.is_zero() {
-            (space.used_bytes.saturating_sub(compacted_bytes), space.history_bytes)
+            (space.used_bytes.saturating_sub(space.compacted_bytes), space.history_bytes)
         } else {
-            (space.used_bytes, space.history_bytes + compacted_bytes)
+            (space.used_bytes, space.history_bytes + space.compacted_bytes)
         };
         let other_bytes = used_bytes.saturating_sub(history_bytes);
         pb::OverviewSpace {
             used_bytes,
             limit_bytes: limit.bytes,
             is_limited_by_volume: limit.by_volume,
-            old_revision_bytes: old_bytes.min(other_bytes),
-            old_revision_estimate: self.context.keyspace.maintenance().old_version_estimate().min(other_bytes),
-            is_counted: self.context.keyspace.maintenance().has_only_live_data(),
+            old_revision_bytes: space.old_bytes.min(other_bytes),
+            old_revision_estimate: space.old_estimate.min(other_bytes),
+            is_counted: space.is_all_live,
             history_bytes,
             history_retention_ms: milliseconds(retention),
             full_store,

@@ -22,6 +22,24 @@ pub struct RefusedPuts {
     pub excess_bytes: u64,
 }
 
+/// The bytes in use at one moment. Live data is what the other kinds leave of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SpaceByKind {
+    /// All bytes in use.
+    pub used_bytes: u64,
+    /// The kept history, as far as it is counted.
+    pub history_bytes: u64,
+    /// A lower bound for the compacted versions that are neither dropped nor counted as kept history yet.
+    pub compacted_bytes: u64,
+    /// A lower bound for the other replaced and deleted versions.
+    pub old_bytes: u64,
+    /// An estimate in place of `old_bytes`, which is near 0 in a store that compresses well. It takes all values to
+    /// compress alike.
+    pub old_estimate: u64,
+    /// True if all changes are flushed, and no stored version is old. Only then the bounds are known to be exact.
+    pub is_all_live: bool,
+}
+
 impl Keyspace {
     /// Lets those puts wait for a compaction that need no more than `bytes` from it.
     pub(crate) fn expect_gain(&self, bytes: u64) {
@@ -45,26 +63,17 @@ impl MaintenanceHandle<'_> {
         space
     }
 
-    /// Lower bounds for the bytes of replaced and deleted versions: those that are neither compacted in memory nor
-    /// counted as kept history, and those that are compacted but await a flush. It uses running sums, and touches no
-    /// file.
-    pub fn old_version_bytes(self) -> (u64, u64) {
-        self.old_versions(DbReader::stored_bytes_min)
-    }
-
-    /// An estimate in place of the first of those bounds, which is near 0 in a store that compresses well. It takes all
-    /// values to compress alike.
-    pub fn old_version_estimate(self) -> u64 {
-        self.old_versions(DbReader::stored_bytes_mean).0
-    }
-
-    /// `stored_bytes` says how many bytes the database file takes for values of a given length.
-    fn old_versions(self, stored_bytes: fn(&DbReader, u64) -> u64) -> (u64, u64) {
+    /// Divides the bytes in use by kind. It uses running sums, and touches no file.
+    pub fn space_by_kind(self) -> SpaceByKind {
         let shared = &self.0.inner.shared;
+        // Flushes, sweeps and counts move bytes between the kinds, so all figures are taken under one lock.
         let head = shared.published();
         let sources = head.sources.clone();
         let compacted = head.compacted;
+        let used_bytes = head.used_bytes();
         let history_bytes = head.retention.kept_bytes().total();
+        let is_flushed = head.unflushed_bytes() == 0;
+        let awaits_sweep = head.retention.pending_sweep().is_some();
         drop(head);
 
         let db = &sources.db;
@@ -78,22 +87,29 @@ impl MaintenanceHandle<'_> {
         };
         let hidden = replaced(flushed, compacted);
         let visible = replaced(compacted.max(flushed), Revision(i64::MAX));
+        // A deletion also keeps its key's row in the index.
+        let deleted_rows_bytes = shared.db().deleted_bytes() / 2;
 
-        let in_file = if compacted < flushed {
-            // A deletion also keeps its key's row in the index.
-            let with_history =
-                db.old_bytes_with(visible.compressible_bytes, stored_bytes) + shared.db().deleted_bytes() / 2;
-            with_history.saturating_sub(history_bytes)
-        } else {
-            stored_bytes(db, visible.compressible_bytes)
+        // `stored_bytes` says how many bytes the database file takes for values of a given length.
+        let bytes_of = |versions: VersionSpace, with_file: bool, stored_bytes: fn(&DbReader, u64) -> u64| {
+            let in_file = if with_file {
+                let with_history = db.old_bytes_with(versions.compressible_bytes, stored_bytes) + deleted_rows_bytes;
+                with_history.saturating_sub(history_bytes)
+            } else {
+                stored_bytes(db, versions.compressible_bytes)
+            };
+            in_file + versions.other_bytes
         };
-        (in_file + visible.other_bytes, stored_bytes(db, hidden.compressible_bytes) + hidden.other_bytes)
-    }
-
-    /// True if all changes are flushed, and no stored version is old. Only then the bounds are known to be exact.
-    pub fn has_only_live_data(self) -> bool {
-        let head = self.0.inner.shared.published();
-        head.unflushed_bytes() == 0 && head.sources.db.old_data_bytes() == 0
+        // The file's compacted versions are no live data while the sweep or the count is on its way to them.
+        let is_file_compacted = compacted >= flushed;
+        SpaceByKind {
+            used_bytes,
+            history_bytes,
+            compacted_bytes: bytes_of(hidden, is_file_compacted && awaits_sweep, DbReader::stored_bytes_min),
+            old_bytes: bytes_of(visible, !is_file_compacted, DbReader::stored_bytes_min),
+            old_estimate: bytes_of(visible, !is_file_compacted, DbReader::stored_bytes_mean),
+            is_all_live: is_flushed && db.old_data_bytes() == 0,
+        }
     }
 
     /// The figures of the puts that were refused since the last call, or that would be refused now.

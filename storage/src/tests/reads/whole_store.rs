@@ -8,26 +8,42 @@ use crate::testing::visits;
 
 const VALUE_BYTES: u64 = 100_000;
 
-/// `old_version_bytes` as numbers of values. It must neither flush nor visit a row.
+fn values(bytes: u64) -> u64 {
+    (bytes + VALUE_BYTES / 2) / VALUE_BYTES
+}
+
+/// The old and the compacted versions as numbers of values. Asking must neither flush nor visit a row.
 fn old_values(keyspace: &Keyspace) -> (u64, u64) {
     let flushed = || keyspace.inner.shared.view().sources.db.applied();
     let before = flushed();
-    let ((uncompacted, compacted), rows) = visits::count(|| keyspace.maintenance().old_version_bytes());
+    let (space, rows) = visits::count(|| keyspace.maintenance().space_by_kind());
     assert_eq!((rows, flushed()), (0, before));
-    ((uncompacted + VALUE_BYTES / 2) / VALUE_BYTES, (compacted + VALUE_BYTES / 2) / VALUE_BYTES)
+    (values(space.old_bytes), values(space.compacted_bytes))
+}
+
+/// A store whose background work waits for `settle`.
+fn open_by_turns() -> Keyspace {
+    let tuning = Tuning { sweep_rows: 2..=2, by_turns: true };
+    let options = Options { memtable_bytes: 16 << 20, tuning, ..small() };
+    Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap()
+}
+
+/// Flushes, and does all other background work. Calls `after` with the name of each task.
+fn settle(keyspace: &Keyspace, after: impl FnMut(&str)) {
+    keyspace.hooks().freeze();
+    std::iter::from_fn(|| keyspace.hooks().give_turn()).for_each(after);
 }
 
 #[test]
 fn the_space_of_old_versions_is_known_without_a_flush_or_a_walk() {
-    let options = Options { memtable_bytes: 16 << 20, ..small() };
-    let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
+    let keyspace = open_by_turns();
     let mut rng = kit::Rng::new(1);
     let mut write = |name| keyspace.put(put(name, rng.bytes(VALUE_BYTES as usize))).wait().unwrap().revision;
     for name in ["a", "a", "b", "c"] {
         write(name);
     }
     assert_eq!(old_values(&keyspace), (1, 0));
-    keyspace.flush().unwrap();
+    settle(&keyspace, |_| {});
     assert_eq!(old_values(&keyspace), (1, 0));
 
     let replaced_at = write("b");
@@ -35,9 +51,40 @@ fn the_space_of_old_versions_is_known_without_a_flush_or_a_walk() {
     assert_eq!(old_values(&keyspace), (5, 0));
 
     keyspace.compact(replaced_at).wait().unwrap();
-    assert_eq!(old_values(&keyspace), (3, 1));
-    keyspace.maintenance().wait_swept(replaced_at).unwrap();
+    assert_eq!(old_values(&keyspace), (3, 2));
+    settle(&keyspace, |_| {});
     assert_eq!(old_values(&keyspace), (3, 0));
+}
+
+#[test]
+fn compacted_versions_are_live_at_no_step_of_the_background_work() {
+    for (keeps_history, is_flushed_first) in [(true, true), (true, false), (false, true), (false, false)] {
+        let keyspace = open_by_turns();
+        let check = |task: &str| {
+            let space = keyspace.maintenance().space_by_kind();
+            let live = space.used_bytes.saturating_sub(space.history_bytes + space.compacted_bytes);
+            // Live data is an upper bound, and has the unused ends of all pages.
+            assert_eq!((live / VALUE_BYTES, space.old_bytes / VALUE_BYTES), (2, 0), "after the {task}: {space:?}");
+        };
+
+        keyspace.keep_history(keeps_history.then(|| HistoryPolicy::new(Duration::from_secs(3600)))).unwrap();
+        settle(&keyspace, |_| {});
+        let mut rng = kit::Rng::new(1);
+        for name in ["junk/0", "junk/1", "junk/2", "junk/3", "junk/4", "kept/0", "kept/1"] {
+            keyspace.put(put(name, rng.bytes(VALUE_BYTES as usize))).wait().unwrap();
+        }
+        keyspace.delete_range(DeleteRange { range: KeyRange::prefix(key("junk/")), prev_kv: false }).wait().unwrap();
+        if is_flushed_first {
+            settle(&keyspace, |_| {});
+        }
+
+        keyspace.compact(keyspace.revision()).wait().unwrap();
+        check("compaction");
+        settle(&keyspace, check);
+        let space = keyspace.maintenance().space_by_kind();
+        let kept = if keeps_history { 5 } else { 0 };
+        assert_eq!((values(space.history_bytes), values(space.compacted_bytes)), (kept, 0));
+    }
 }
 
 /// The bytes of the old versions, by a flush and a walk of all changes.
@@ -76,19 +123,19 @@ fn the_bounds_hold_for_a_mix_of_compressible_and_random_values() {
         // Background work only shrinks the old versions, so each figure is read in the order that allows for it.
         let check = || {
             let used = || keyspace.maintenance().space_use().used_bytes;
-            let live_max = used() - keyspace.maintenance().old_version_bytes().0;
-            assert!(!keyspace.maintenance().has_only_live_data());
+            let live_max = used() - keyspace.maintenance().space_by_kind().old_bytes;
+            assert!(!keyspace.maintenance().space_by_kind().is_all_live);
 
             let old = counted_old_bytes(&keyspace);
             let live = used().saturating_sub(old);
             assert!(live <= live_max + live / 20, "{live} are live, not at most {live_max}, without {deleted}");
-            let old_min = keyspace.maintenance().old_version_bytes().0;
+            let old_min = keyspace.maintenance().space_by_kind().old_bytes;
             assert!((1..=old).contains(&old_min), "{old} are old, not at least {old_min}, without {deleted}");
         };
 
         ["text/", "noise/", "small/"].into_iter().for_each(&mut fill);
         keyspace.flush().unwrap();
-        assert!(keyspace.maintenance().has_only_live_data());
+        assert!(keyspace.maintenance().space_by_kind().is_all_live);
 
         keyspace.delete_range(DeleteRange { range: KeyRange::prefix(key(deleted)), prev_kv: false }).wait().unwrap();
         check();
