@@ -17,6 +17,7 @@ enum Value {
     Nothing,
     Truth(bool),
     Integer(i64),
+    LargeInteger(u64),
     Number(f64),
     Text(String),
     List(Vec<Value>),
@@ -109,7 +110,8 @@ pub(super) fn parse(text: &str) -> Result<FileContents, String> {
 /// The entries of the one document that is not empty.
 fn read(text: &str, duplicate_keys: DuplicateKeyPolicy) -> Result<Entries, String> {
     let options = serde_saphyr::options! {
-        with_snippet: false, duplicate_keys: duplicate_keys, lowercase_radix_prefixes_only: true
+        with_snippet: false, duplicate_keys: duplicate_keys, lowercase_radix_prefixes_only: true,
+        legacy_octal_numbers: true
     };
     let mut documents = serde_saphyr::from_multiple_with_options::<Entries>(text, options).map_err(|error| {
         let why = error.to_string().replace('\n', " ");
@@ -202,6 +204,7 @@ fn written(value: Value, kind: Kind) -> Option<String> {
         // A duration without a unit is in nanoseconds.
         Value::Integer(number) if kind == Kind::Duration => Some(format!("{number}ns")),
         Value::Integer(number) => Some(number.to_string()),
+        Value::LargeInteger(number) => Some(number.to_string()),
         Value::Number(number) => Some(number.to_string()),
         Value::Text(text) => Some(text),
         Value::List(values) => {
@@ -251,6 +254,22 @@ mod tests {
         check("name: 'a: b # c'\ndata-dir: \"/d\\u0020e\"\n", &[("name", "a: b # c"), ("data-dir", "/d e")]);
         check("---\nname: 0X1F\n---\n", &[("name", "0X1F")]);
         check("discovery-srv:\nname: ''\nwal-dir: ~\n", &[]);
+    }
+
+    #[test]
+    fn whole_numbers_are_read_as_etcd_reads_them() {
+        for (written, read) in [
+            ("0", "0"),
+            ("0100", "64"),
+            ("-010", "-8"),
+            ("0o100", "64"),
+            ("0x40", "64"),
+            ("'0100'", "0100"),
+            ("0.5", "0.5"),
+            ("18446744073709551615", "18446744073709551615"),
+        ] {
+            check(&format!("name: {written}\n"), &[("name", read)]);
+        }
     }
 
     #[test]
