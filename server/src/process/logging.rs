@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use objects::escaped_text;
 use rpc_net::audit::Audit;
 use rustix::fs::OFlags;
 use tracing::level_filters::LevelFilter;
@@ -36,7 +37,7 @@ fn others() -> &'static [LineQueue] {
 
 /// Prints a plain line on stderr: why the process does not start, or why it ends.
 pub(crate) fn say(text: &str) {
-    stderr().add(format!("{text}\n").as_bytes());
+    stderr().add(format!("{}\n", escaped_text(text)).as_bytes());
 }
 
 /// Like `say`, and also logs the line if the log does not go to stderr.
@@ -68,7 +69,8 @@ pub(crate) fn start(settings: &LogSettings) -> Result<(), String> {
     OTHERS.get_or_init(|| queues);
     let to_stderr = settings.to_stderr;
     LEAVES_STDERR_OUT.store(!to_stderr, Ordering::Relaxed);
-    let lines = fmt::layer().with_writer(move || AllOutputs { to_stderr });
+    let is_text = matches!(settings.format, LogFormat::Console);
+    let lines = fmt::layer().with_writer(move || AllOutputs { to_stderr, is_text });
     let lines = match settings.format {
         LogFormat::Console => lines.with_ansi(false).with_target(false).boxed(),
         LogFormat::Json => lines.json().event_format(JsonLines).boxed(),
@@ -104,11 +106,15 @@ fn file_queue(path: &Path) -> Result<LineQueue, String> {
 /// Adds each line to the queues of all outputs.
 struct AllOutputs {
     to_stderr: bool,
+    /// The lines quote what users have sent, and nothing in them may steer a terminal. JSON has its own escapes.
+    is_text: bool,
 }
 
 impl Write for AllOutputs {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
-        self.to_stderr.then(stderr).into_iter().chain(others()).for_each(|queue| queue.add(lines));
+        let escaped = self.is_text.then(|| escaped_text(lines));
+        let written = escaped.as_ref().map_or(lines, String::as_bytes);
+        self.to_stderr.then(stderr).into_iter().chain(others()).for_each(|queue| queue.add(written));
         Ok(lines.len())
     }
 

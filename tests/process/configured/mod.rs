@@ -80,6 +80,16 @@ impl Drop for Running {
 }
 
 #[tokio::test]
+async fn the_log_lets_no_key_reorder_its_line() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let text = "listen-client-urls: http://127.0.0.1:0\nadvertise-client-urls: http://a:1\n\"grün\\u202e\": 1\n";
+    std::fs::write(directory.path().join("conf"), text).expect("a file");
+    let mut server = Running::start(directory.path(), &["--config-file=conf"], &[]);
+    server.url().await;
+    assert!(server.log().contains(r"unknown key grün\xe2\x80\xae has no effect"), "{}", server.log());
+}
+
+#[tokio::test]
 async fn a_configuration_file_is_all_that_counts() {
     let directory = tempfile::tempdir().expect("a directory");
     let text = "name: filed\ndata-dir: here\nlisten-client-urls: http://127.0.0.1:0\nlog-format: json\n\

@@ -80,6 +80,16 @@ async fn an_unknown_flag_is_refused() {
 }
 
 #[test]
+fn a_refusal_lets_no_argument_or_key_steer_the_terminal() {
+    let scratch = tempfile::TempDir::new().expect("a directory");
+    let run = |line: &str| run_in(scratch.path(), line);
+    run("--a\u{202e}b").check(2, r"--a\xe2\x80\xaeb");
+    run("get --a\u{202e}b").check(2, r"--a\xe2\x80\xaeb");
+    std::fs::write(scratch.path().join("conf"), r#""data_dir\e": here"#).expect("a file");
+    run("--config-file=conf").check(1, r"unknown key data_dir\x1b is not safe");
+}
+
+#[test]
 fn a_command_ends_with_its_own_exit_code_and_touches_nothing_it_refuses() {
     let scratch = tempfile::TempDir::new().expect("a directory");
     let run = |line: &str| run_in(scratch.path(), line);

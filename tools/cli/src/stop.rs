@@ -3,6 +3,8 @@
 use std::io::Write;
 use std::process::ExitCode;
 
+use objects::escaped_text;
+
 /// Why the process ends at once.
 #[derive(Debug)]
 pub enum Stop {
@@ -43,7 +45,7 @@ impl Stop {
 
     /// Prints the reason and gives the exit code.
     pub fn report(self) -> ExitCode {
-        self.report_to(|message| eprintln!("{message}"))
+        self.report_to(|message| eprintln!("{}", escaped_text(message)))
     }
 
     /// Like `report`, but passes error messages to `print_error`.
