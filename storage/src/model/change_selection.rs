@@ -59,14 +59,16 @@ impl ChangeList {
         ChangeList { upto, weights: BTreeMap::new(), bytes: 0, bytes_max, rows_left: rows_max }
     }
 
+    /// Two watches may list one change, and one source only estimates its weight. The first weight counts.
     pub(crate) fn add(&mut self, at: RevisionPair, weight: usize) {
         if at.main > self.upto {
             return;
         }
-        if self.weights.insert(at, weight).is_some() {
+        if self.weights.contains_key(&at) {
             return self.spend(1);
         }
 
+        self.weights.insert(at, weight);
         self.bytes += weight;
         while let Some(oldest) = self.weights.keys().next().map(|at| at.main)
             && let Some(newest) = self.weights.last_entry()
@@ -93,5 +95,24 @@ impl ChangeList {
     /// True if the list has cost too much. It may then lack changes, and must not be used.
     pub(crate) fn is_abandoned(&self) -> bool {
         self.rows_left == 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_that_is_added_again_with_another_weight_counts_once() {
+        let at = |main| RevisionPair { main: Revision(main), sub: 0 };
+        let mut list = ChangeList::new(Revision(9), 100, usize::MAX);
+        list.add(at(5), 10);
+        list.add(at(5), 14);
+        list.end_before(Revision(5));
+        assert_eq!(list.bytes, 0);
+
+        list.add(at(2), 50);
+        list.add(at(3), 50);
+        assert_eq!((list.upto, list.weights.len()), (Revision(4), 2));
     }
 }
