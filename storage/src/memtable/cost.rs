@@ -23,6 +23,8 @@ const ROW_BYTES: u64 = 8;
 /// Our overhead per row of `changes` and of `index`: revisions, metadata and checksums.
 const CHANGE_ROW_BYTES: u64 = 24;
 const INDEX_ROW_BYTES: u64 = 40;
+/// The least that a stored version takes beside its key and value: a row of `changes`, and an entry in a run of `index`.
+pub(crate) const VERSION_BYTES_MIN: u64 = 32;
 /// Split values grow by `1 / CHUNK_SHARE`: each page needs a row, and very short page ends stay unused.
 const CHUNK_SHARE: u64 = 64;
 /// The size of a row in any other table.

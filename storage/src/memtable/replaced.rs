@@ -5,9 +5,6 @@ use crate::memtable::cost;
 use crate::model::change::Change;
 use crate::model::types::Revision;
 
-/// The rows of a version in the database file take at least this, beside its key and value.
-const ROWS_BYTES: u64 = 40;
-
 /// The space of some versions.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct VersionSpace {
@@ -20,7 +17,7 @@ pub(crate) struct VersionSpace {
 impl VersionSpace {
     /// A version that is flushed before the change that replaces it.
     pub(crate) fn in_file(key_len: usize, value_len: usize) -> VersionSpace {
-        VersionSpace { compressible_bytes: value_len as u64, other_bytes: key_len as u64 + ROWS_BYTES }
+        VersionSpace { compressible_bytes: value_len as u64, other_bytes: key_len as u64 + cost::VERSION_BYTES_MIN }
     }
 
     /// A version in the same memtable as the change that replaces it.

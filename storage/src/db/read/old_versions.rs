@@ -12,6 +12,7 @@ use crate::db::schema::layout::{self, VersionAt};
 use crate::db::schema::tables::TableId;
 use crate::db::usage::VERSION_BYTES;
 use crate::db::{DbReader, IndexValue, Version};
+use crate::memtable::cost::VERSION_BYTES_MIN;
 use crate::model::change::{Change, ChangeKind};
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
@@ -112,7 +113,7 @@ impl DbReader {
         let compression = self.meta.compression;
         let saved =
             if compression.is_on { compression.bytes.saved() - self.saved_of(self.meta.totals.live_bytes) } else { 0 };
-        self.meta.totals.dead_bytes.saturating_sub(saved) + self.old_overhead_bytes()
+        self.meta.totals.dead_bytes.saturating_sub(saved) + self.old_versions_min() * VERSION_BYTES
     }
 
     /// The stored bytes of all old versions, together with current values of `replaced_bytes` before compression.
@@ -121,7 +122,7 @@ impl DbReader {
     pub(crate) fn old_bytes_with(&self, replaced_bytes: u64, stored_bytes: impl Fn(&DbReader, u64) -> u64) -> u64 {
         let deltas = self.meta.compression.bytes.deltas;
         let whole = self.meta.totals.dead_bytes.saturating_sub(deltas.decoded) + replaced_bytes;
-        stored_bytes(self, whole) + deltas.steps + self.old_overhead_bytes()
+        stored_bytes(self, whole) + deltas.steps + self.old_versions_min() * VERSION_BYTES_MIN
     }
 
     /// The least stored bytes of values that are no deltas, and have `bytes` before compression.
@@ -134,8 +135,8 @@ impl DbReader {
         bytes.saturating_sub(self.saved_of(bytes))
     }
 
-    fn old_overhead_bytes(&self) -> u64 {
-        self.changes_stored().saturating_sub(self.meta.sums.of(TableId::Index).rows) * VERSION_BYTES
+    fn old_versions_min(&self) -> u64 {
+        self.changes_stored().saturating_sub(self.meta.sums.of(TableId::Index).rows)
     }
 
     /// The stored bytes of the newest versions of the living keys.

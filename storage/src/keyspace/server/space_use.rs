@@ -71,7 +71,7 @@ impl MaintenanceHandle<'_> {
         let sources = head.sources.clone();
         let compacted = head.compacted;
         let used_bytes = head.used_bytes();
-        let history_bytes = head.retention.kept_bytes().total();
+        let counted_bytes = head.retention.kept_bytes().total();
         let is_flushed = head.unflushed_bytes() == 0;
         let awaits_sweep = head.retention.pending_sweep().is_some();
         drop(head);
@@ -89,6 +89,9 @@ impl MaintenanceHandle<'_> {
         let visible = replaced(compacted.max(flushed), Revision(i64::MAX));
         // A deletion also keeps its key's row in the index.
         let deleted_rows_bytes = shared.db().deleted_bytes() / 2;
+        // The count lags behind a sweep, and overstates small versions.
+        let history_bytes =
+            counted_bytes.min(db.old_bytes_with(0, |_, uncompressed| uncompressed) + deleted_rows_bytes);
 
         // `stored_bytes` says how many bytes the database file takes for values of a given length.
         let bytes_of = |versions: VersionSpace, with_file: bool, stored_bytes: fn(&DbReader, u64) -> u64| {

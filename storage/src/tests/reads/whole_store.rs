@@ -84,7 +84,34 @@ fn compacted_versions_are_live_at_no_step_of_the_background_work() {
         let space = keyspace.maintenance().space_by_kind();
         let kept = if keeps_history { 5 } else { 0 };
         assert_eq!((values(space.history_bytes), values(space.compacted_bytes)), (kept, 0));
+
+        keyspace.forget(KeyRange::all(), keyspace.revision()).wait().unwrap();
+        settle(&keyspace, check);
+        assert_eq!(values(keyspace.maintenance().space_by_kind().history_bytes), 0);
     }
+}
+
+#[test]
+fn many_small_versions_leave_the_live_data_an_upper_bound() {
+    let keyspace = open_by_turns();
+    keyspace.keep_history(Some(HistoryPolicy::new(Duration::from_secs(3600)))).unwrap();
+    let live_max = || {
+        settle(&keyspace, |_| {});
+        let space = keyspace.maintenance().space_by_kind();
+        space.used_bytes - space.old_bytes - space.history_bytes
+    };
+    let write_all = || {
+        let puts = (0..20).map(|nth| put(&format!("key/{nth}"), vec![7; 20]));
+        keyspace.txn(puts.fold(Txn::new(), Txn::then)).wait().unwrap();
+        live_max()
+    };
+
+    let live = write_all();
+    for _ in 0..12 {
+        assert!(write_all() >= live);
+    }
+    keyspace.compact(keyspace.revision()).wait().unwrap();
+    assert!(live_max() >= live);
 }
 
 /// The bytes of the old versions, by a flush and a walk of all changes.

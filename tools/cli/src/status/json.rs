@@ -24,7 +24,7 @@ pub(super) fn line(report: &StoreReport, client: &Client) -> String {
         "revision": header.revision,
         "compacted": space.map(|_| overview.compacted.max(0)),
         "space": {
-            "used_bytes": status.db_size_in_use,
+            "used_bytes": space.map_or(status.db_size_in_use.unsigned_abs(), |space| space.used_bytes),
             "limit_bytes": status.db_size_quota,
             "disk_bytes": status.db_size,
             "live_bytes": space.map(live_bytes),
