@@ -110,8 +110,7 @@ pub(super) fn parse(text: &str) -> Result<FileContents, String> {
 /// The entries of the one document that is not empty.
 fn read(text: &str, duplicate_keys: DuplicateKeyPolicy) -> Result<Entries, String> {
     let options = serde_saphyr::options! {
-        with_snippet: false, duplicate_keys: duplicate_keys, lowercase_radix_prefixes_only: true,
-        legacy_octal_numbers: true
+        with_snippet: false, duplicate_keys: duplicate_keys, lowercase_radix_prefixes_only: true
     };
     let mut documents = serde_saphyr::from_multiple_with_options::<Entries>(text, options).map_err(|error| {
         let why = error.to_string().replace('\n', " ");
@@ -172,6 +171,11 @@ impl FileContents {
         let (name, kind) = lookup(flag).expect("the caller has a known flag");
         // Only members parse this flag, so its kind is text.
         let kind = if name == "corrupt-check-time" { Kind::Duration } else { kind };
+        // etcd takes 2e10 as a whole number.
+        let value = match value {
+            Value::Number(number) => number.to_string().parse().map_or(value, Value::Integer),
+            other => other,
+        };
         if let Value::Integer(number @ 1..NANOSECONDS_PER_SECOND) = value
             && kind == Kind::Duration
             && !ETCD_DURATIONS.contains(&name)
@@ -257,11 +261,11 @@ mod tests {
     }
 
     #[test]
-    fn whole_numbers_are_read_as_etcd_reads_them() {
+    fn whole_numbers_are_exact_and_a_leading_zero_changes_nothing() {
         for (written, read) in [
             ("0", "0"),
-            ("0100", "64"),
-            ("-010", "-8"),
+            ("0100", "100"),
+            ("0128", "128"),
             ("0o100", "64"),
             ("0x40", "64"),
             ("'0100'", "0100"),
@@ -275,6 +279,7 @@ mod tests {
     #[test]
     fn a_duration_is_a_number_of_nanoseconds_or_written_out() {
         check("grpc-keepalive-timeout: 20000000000\n", &[("grpc-keepalive-timeout", "20000000000ns")]);
+        check("grpc-keepalive-timeout: 2e10\n", &[("grpc-keepalive-timeout", "20000000000ns")]);
         check("corrupt-check-time: 5000\n", &[("corrupt-check-time", "5000ns")]);
         check("grpc-keepalive-timeout: 20s\n", &[("grpc-keepalive-timeout", "20s")]);
         check(
