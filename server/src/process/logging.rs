@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use objects::escaped_text;
+use objects::{escaped_json_text, escaped_line, escaped_text};
 use rpc_net::audit::Audit;
 use rustix::fs::OFlags;
 use tracing::level_filters::LevelFilter;
@@ -69,8 +69,11 @@ pub(crate) fn start(settings: &LogSettings) -> Result<(), String> {
     OTHERS.get_or_init(|| queues);
     let to_stderr = settings.to_stderr;
     LEAVES_STDERR_OUT.store(!to_stderr, Ordering::Relaxed);
-    let is_text = matches!(settings.format, LogFormat::Console);
-    let lines = fmt::layer().with_writer(move || AllOutputs { to_stderr, is_text });
+    let escape: fn(&str) -> String = match settings.format {
+        LogFormat::Console => |line| escaped_line(line),
+        LogFormat::Json => escaped_json_text,
+    };
+    let lines = fmt::layer().with_writer(move || AllOutputs { to_stderr, escape });
     let lines = match settings.format {
         LogFormat::Console => lines.with_ansi(false).with_target(false).boxed(),
         LogFormat::Json => lines.json().event_format(JsonLines).boxed(),
@@ -106,16 +109,16 @@ fn file_queue(path: &Path) -> Result<LineQueue, String> {
 /// Adds each line to the queues of all outputs.
 struct AllOutputs {
     to_stderr: bool,
-    /// The lines quote what users have sent, and nothing in them may steer a terminal. JSON has its own escapes.
-    is_text: bool,
+    /// Lines quote what users have sent, which must neither steer a terminal nor begin another line.
+    escape: fn(&str) -> String,
 }
 
 impl Write for AllOutputs {
-    fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
-        let escaped = self.is_text.then(|| escaped_text(lines));
-        let written = escaped.as_ref().map_or(lines, String::as_bytes);
-        self.to_stderr.then(stderr).into_iter().chain(others()).for_each(|queue| queue.add(written));
-        Ok(lines.len())
+    /// The subscriber writes each event with one call.
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        let line = (self.escape)(String::from_utf8_lossy(event).trim_end_matches('\n')) + "\n";
+        self.to_stderr.then(stderr).into_iter().chain(others()).for_each(|queue| queue.add(line.as_bytes()));
+        Ok(event.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -80,13 +80,18 @@ impl Drop for Running {
 }
 
 #[tokio::test]
-async fn the_log_lets_no_key_reorder_its_line() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let text = "listen-client-urls: http://127.0.0.1:0\nadvertise-client-urls: http://a:1\n\"grün\\u202e\": 1\n";
-    std::fs::write(directory.path().join("conf"), text).expect("a file");
-    let mut server = Running::start(directory.path(), &["--config-file=conf"], &[]);
-    server.url().await;
-    assert!(server.log().contains(r"unknown key grün\xe2\x80\xae has no effect"), "{}", server.log());
+async fn the_log_lets_no_key_break_or_reorder_its_line() {
+    for (format, shown) in [("console", r"grün\n\xe2\x80\xae"), ("json", r"grün\n\u202e")] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let text = format!(
+            "listen-client-urls: http://127.0.0.1:0\nadvertise-client-urls: http://a:1\nlog-format: {format}\n\
+             \"grün\\n\\u202e\": 1\n"
+        );
+        std::fs::write(directory.path().join("conf"), text).expect("a file");
+        let mut server = Running::start(directory.path(), &["--config-file=conf"], &[]);
+        server.url().await;
+        assert!(server.log().contains(&format!("unknown key {shown} has no effect")), "{}", server.log());
+    }
 }
 
 #[tokio::test]
