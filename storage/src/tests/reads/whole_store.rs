@@ -85,7 +85,7 @@ fn compacted_versions_are_live_at_no_step_of_the_background_work() {
         let kept = if keeps_history { 5 } else { 0 };
         assert_eq!((values(space.history_bytes), values(space.compacted_bytes)), (kept, 0));
 
-        keyspace.forget(KeyRange::all(), keyspace.revision()).wait().unwrap();
+        keyspace.forget(KeyRange::prefix(key("junk/")), keyspace.revision()).wait().unwrap();
         settle(&keyspace, check);
         assert_eq!(values(keyspace.maintenance().space_by_kind().history_bytes), 0);
     }
