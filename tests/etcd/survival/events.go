@@ -80,14 +80,13 @@ var events = []event{
 	{"the leader sends, but receives nothing", varying, plain, sickLink(deaf, leader, follower, other)},
 	// A member of etcd receives over connections that it has opened, so it follows the new leader. Sternpost's has no leader.
 	{"the leader calls, but cannot be called", writersOnly, plain, sickLink(uncallable, leader, follower, other)},
-	// After split votes, a failover can outlast the patience of streams that require a leader.
-	{"the leader is cut off for 7 s, just after a renewal", varying, plain, during(7*second, links(cut, leader))},
-	{"the leader is cut off for 6.5 s, between two renewals", varying, three, during(second*13/2, wait(second*3/4), links(cut, leader))},
-	{"the leader is cut off for 5.5 s, just before a renewal", varying, plain, during(second*11/2, wait(second*7/4), links(cut, leader))},
+	{"the leader is cut off for 7 s, just after a renewal", fixed, plain, during(7*second, links(cut, leader))},
+	{"the leader is cut off for 6.5 s, between two renewals", fixed, three, during(second*13/2, wait(second*3/4), links(cut, leader))},
+	{"the leader is cut off for 5.5 s, just before a renewal", fixed, plain, during(second*11/2, wait(second*7/4), links(cut, leader))},
 	// With a member down, a cut-off leader renews no lease. A cut as long as the TTL would leave the verdict to etcd's luck.
 	{"the leader is cut off for 9 s", varying, withLearner(nil), during(9*second, links(cut, leader))},
 	{"a follower is cut off for 7 s", fixed, plain, during(7*second, links(cut, follower))},
-	{"the leader's process pauses for 7 s", varying, plain, during(7*second, paused(leader))},
+	{"the leader's process pauses for 7 s", fixed, plain, during(7*second, paused(leader))},
 	{"all certificates expire, and the leader moves", fixed, layouts(expiring, 3), during(second, awaitExpiry, moveLeader)},
 	{"a follower's link has a small MTU", varying, plain, sickLink(smallMTU, follower, leader, other)},
 	{"the leader's link drops 10 % of the packets", varying, plain, sickLink(lossy(0.1), leader, leader, follower, other)},
