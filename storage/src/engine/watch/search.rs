@@ -178,12 +178,13 @@ impl<'a> ChangeSearch<'a> {
         self.index_due = if self.is_spent { skipped_rows + rows_max } else { rows_max.min(4 * skipped_rows) };
 
         let is_long = self.is_long();
+        // A turn from an earlier try means that the scan since then is news, even if it has now run into a known span.
+        let mut is_news = self.turn.is_some();
         let taking_part = self.readers.all.iter().filter(|reader| reader.takes_part);
         if is_long && self.turn.is_none() {
             self.turn = taking_part.clone().next().map(|first| self.known.await_turn(&first.spec.range));
         }
 
-        let mut is_news = false;
         let mut list =
             ChangeList::new(self.upto, small!(STEP_BYTES, 1), INDEX_ROWS_MIN + skipped_rows.min(rows_max) / 2);
         for reader in taking_part {

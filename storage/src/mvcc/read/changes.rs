@@ -8,7 +8,7 @@ use crate::memtable::Memtable;
 use crate::model::change::Change;
 use crate::model::change_selection::{Candidate, ChangeList, Choice, LoadedChange};
 use crate::model::error::Error;
-use crate::model::request::{KeyRange, RangeEnd};
+use crate::model::request::KeyRange;
 use crate::model::types::{Revision, RevisionPair};
 use crate::mvcc::read::Sources;
 
@@ -95,11 +95,7 @@ impl Sources {
         list: &mut ChangeList,
     ) -> Result<(), Error> {
         let start = range.start.bytes();
-        let end = match &range.end {
-            RangeEnd::SingleKey => Some([start.as_ref(), &[0]].concat().into()),
-            RangeEnd::Before(end) => Some(end.clone()),
-            RangeEnd::Open => None,
-        };
+        let end = range.exclusive_end();
 
         let flushed = self.db.applied().revision;
         if from.main <= flushed {

@@ -129,25 +129,23 @@ fn a_range_of_many_keys_costs_little_more_than_a_scan_in_bounded_steps() {
     });
 }
 
-#[test]
-fn streams_of_a_quiet_wide_range_share_their_search() {
-    const STREAMS: usize = 50;
+/// Streams of one quiet, wide range catch up in turn. Each has seen so many changes of other keys.
+fn check_shared_search(seen_by_stream: &[usize], rows_max: usize) {
     let write = |keyspace: &Keyspace| {
         put_all(keyspace, numbered("wide/", OTHERS));
         put_all(keyspace, numbered("other/", 2 * OTHERS));
         put_all(keyspace, numbered("wide/", 1));
     };
-    // `put_all` writes 100 keys in each revision, and the first of them is 2.
-    let after_the_range_was_filled = i64::try_from(OTHERS / 100).unwrap() + 2;
 
     in_memory_and_flushed(write, |keyspace| {
-        let resume = |_| {
+        let resume = |seen: &usize| {
             let stream = keyspace.server().watch_stream();
-            let start = StartAt::Revision(after_the_range_was_filled);
+            // `put_all` writes 100 keys in each revision, and the first of them is 2.
+            let start = StartAt::Revision(i64::try_from((OTHERS + seen) / 100).unwrap() + 2);
             stream.create(WatchSpec { start, ..WatchSpec::new(KeyRange::prefix(key("wide/"))) });
             stream
         };
-        let streams: Vec<_> = (0..STREAMS).map(resume).collect();
+        let streams: Vec<_> = seen_by_stream.iter().map(resume).collect();
 
         let (events, rows) = visits::count(|| {
             let mut events = 0;
@@ -159,7 +157,19 @@ fn streams_of_a_quiet_wide_range_share_their_search() {
             }
             events
         });
-        assert_eq!(events, STREAMS);
-        assert!(rows < 6 * OTHERS, "{rows} rows");
+        assert_eq!(events, streams.len());
+        assert!(rows < rows_max, "{rows} rows");
     });
+}
+
+#[test]
+fn streams_of_a_quiet_wide_range_share_their_search() {
+    check_shared_search(&[0; 50], 6 * OTHERS);
+}
+
+#[test]
+fn a_search_that_runs_into_that_of_a_later_stream_is_shared_too() {
+    let mut seen = [0; 50];
+    seen[0] = OTHERS;
+    check_shared_search(&seen, 8 * OTHERS);
 }
