@@ -1,7 +1,5 @@
 //! Visits the keys of a lease in steps, so that a lease of any size takes little memory.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 use crate::model::error::Error;
@@ -57,14 +55,19 @@ impl Sources {
         let step = small!(STEP, 1);
         let mut start = Bytes::copy_from_slice(start);
         loop {
-            let stored = self.db.lease_keys_from(lease, &start, step + 1)?;
-            let mut rows: BTreeMap<Bytes, bool> = stored.into_iter().map(|key| (key, true)).collect();
-            for memtable in self.frozen.iter().chain([&self.active]) {
+            let mut rows = Vec::new();
+            for memtable in self.memtables() {
                 rows.extend(memtable.lease_keys_from(lease, &start, step + 1));
             }
+            let stored = self.db.lease_keys_from(lease, &start, step + 1)?;
+            rows.extend(stored.into_iter().map(|key| (key, true)));
+
+            // The newest source comes first, and the sort is stable. So a key's newest row stays.
+            rows.sort_by(|(one, _), (other, _)| one.cmp(other));
+            rows.dedup_by(|(one, _), (other, _)| one == other);
 
             // Every source was read at least as far as this row.
-            let next = rows.keys().nth(step).cloned();
+            let next = rows.get(step).map(|(key, _)| key.clone());
             for (key, _) in rows.into_iter().take(step).filter(|(_, attached)| *attached) {
                 if !visit(key)? {
                     return Ok(());
