@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use kit::support::program::number;
+use kit::support::program::{Run, number};
 use kit::support::server::Server;
 
 use super::destination::{Contents, Destination, check_has, copy, put, sample, upload};
@@ -41,6 +41,10 @@ async fn a_moved_directory_needs_a_hand_over_and_a_rolled_back_one_contests_its_
     moved.await_line("copied or rolled back").await;
     assert_eq!(destination.timeline_count(), 3);
     check_has(&destination.restore(&[]).err().unwrap(), "two stores wrote");
+    moved.await_line("another store owns or contests").await;
+    let status = moved.client_command("status").run();
+    assert!(status.status.code() == Some(1) && status.text().contains("the backup fails"), "{status:?}");
+
     super::owners::follow_advice(&destination, &moved).await;
     assert_eq!(destination.restored(&[]).await, Contents::of(&moved).await);
 }

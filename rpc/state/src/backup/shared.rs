@@ -77,6 +77,15 @@ impl BackupState {
         self.covered_at.map_or(Duration::ZERO, |at| at.elapsed())
     }
 
+    /// The extent as others learn it. A contested prefix takes uploads, but a plain restore from it fails.
+    fn reported_extent(&self) -> BackupExtent {
+        let mut extent = self.extent.clone();
+        if self.conflict.is_some() {
+            extent.failure.get_or_insert_with(|| "another store contests the prefix".to_owned());
+        }
+        extent
+    }
+
     /// An idle store has nothing to upload, so its requests are also done while its volume is unmounted.
     fn has_fulfilled(&self, ticket: Tickets) -> bool {
         let is_done = self.done.any >= ticket.any && self.done.full_snapshot >= ticket.full_snapshot;
@@ -109,7 +118,7 @@ impl SharedBackupState {
     pub fn status(&self) -> Option<BackupStatus> {
         self.read(|state| {
             let interval = state.settings.as_ref()?.interval;
-            Some(BackupStatus { interval, lag: state.lag(), extent: state.extent.clone() })
+            Some(BackupStatus { interval, lag: state.lag(), extent: state.reported_extent() })
         })
     }
 
@@ -219,7 +228,7 @@ impl SharedBackupState {
         self.read(|state| BackupReport {
             fingerprint: state.settings.as_ref().map(|settings| settings.fingerprint),
             line: state.timeline.clone(),
-            written: state.is_writer.then(|| (state.extent.clone(), state.lag())),
+            written: state.is_writer.then(|| (state.reported_extent(), state.lag())),
         })
     }
 

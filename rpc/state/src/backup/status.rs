@@ -18,7 +18,7 @@ pub struct BackupExtent {
     /// The time of the last object, and of the last full snapshot.
     pub success_ms: u64,
     pub full_ms: u64,
-    /// Why uploads fail at present.
+    /// Why the backup fails at present.
     pub failure: Option<String>,
 }
 
