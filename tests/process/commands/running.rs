@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use etcd_client::{AlarmAction, AlarmType, Client};
+use etcd_client::{AlarmAction, AlarmType, Client, CompactionOptions};
 use kit::Rng;
 use kit::support::program::Run;
 use kit::support::server::Server;
@@ -75,6 +75,21 @@ async fn by_default_a_compaction_leaves_no_history_and_speaks_of_none() {
         assert_eq!(server.client_command(line).run().stderr, "", "{line}");
         assert_eq!(space_by_kind(&server), [2, 0, 0]);
     }
+}
+
+#[tokio::test]
+async fn a_compaction_says_that_it_has_dropped_the_history_of_an_apiserver() {
+    let (server, mut client) = connected(&[]).await;
+    put_noise(&mut client, "junk/", 5).await;
+    check(&server, "del junk/ --prefix", "5\n");
+    client.put("compact_rev_key", "8", None).await.unwrap();
+    client.compact(8, Some(CompactionOptions::new().with_physical())).await.unwrap();
+    assert_eq!(space_by_kind(&server), [0, 0, 5]);
+
+    client.put("later", "", None).await.unwrap();
+    let ended = server.client_command("compact").run();
+    ended.check(0, "compacted revision 9\n");
+    assert!(ended.stderr.contains("dropped the kept history"), "{ended:?}");
 }
 
 #[tokio::test]

@@ -59,13 +59,14 @@ pub(crate) fn run(args: &CompactArgs) -> Result<(), CommandError> {
 
         if let Some(space) = &before
             && space.history_retention_ms > 0
-            && is_notable(likely_old_bytes(space) + space.history_bytes, space)
-            && keeps_history_below(client, revision).await
+            && let Some(oldest_retained) = oldest_retained(client).await
         {
-            note(format_args!(
-                "compacted versions still take space as kept history: {}",
-                history_advice(space, client)
-            ));
+            if oldest_retained >= revision && space.history_bytes > 0 {
+                note("dropped the kept history below that revision; only a backup can still undo those changes");
+            } else if oldest_retained < revision && is_notable(likely_old_bytes(space) + space.history_bytes, space) {
+                let advice = history_advice(space, client);
+                note(format_args!("compacted versions still take space as kept history: {advice}"));
+            }
         }
         if lacks_space(&store) {
             note(client.advise(if before.is_some() { await_space(client).await } else { NEXT_ON_ETCD }));
@@ -83,11 +84,11 @@ fn precedes_defrag(store: &StatusResponse, space: Option<&OverviewSpace>) -> boo
     space.is_none() && (lacks_space(store) || is_nearly_full(store))
 }
 
-/// False if the server cannot tell, which costs the command only a remark.
-async fn keeps_history_below(client: &Client, revision: i64) -> bool {
+/// `None` if the server cannot tell, which costs the command only a remark.
+async fn oldest_retained(client: &Client) -> Option<i64> {
     let extent: Result<ResolveResponse, _> =
         client.call("/sternpost.v1.History/Resolve", ResolveRequest::default()).await;
-    extent.is_ok_and(|extent| extent.quiet_floor.is_some_and(|floor| floor.revision < revision))
+    Some(extent.ok()?.quiet_floor?.revision)
 }
 
 /// A linearizable read, because a member's status may lag behind the deletion that the user has just made.
