@@ -95,7 +95,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(MEMBER, "election-timeout", Kind::Milliseconds, "MS", "1000",
         "Raft election timeout in milliseconds; the shortest lease TTL is 1.5 times as long, in whole seconds"),
     flag(MEMBER, "initial-cluster", Kind::Text, "MEMBERS", "",
-        "Members to bootstrap or join, as NAME=PEER_URL, comma-separated; read only if the data directory is empty"),
+        "Members to bootstrap or join, as NAME=PEER_URL, comma-separated; a later start uses the stored members"),
     flag(MEMBER, "replicated", Kind::Switch, "BOOL", "",
         "Convert a single node into a cluster of one, or with false back [default: unchanged]"),
     flag(CLUSTER, "listen-peer-urls", Kind::Text, "URLS", "http://localhost:2380", "Addresses for other members"),
