@@ -199,18 +199,20 @@ fn columns(runs: &[SuiteRun]) -> Vec<Column> {
 }
 
 fn origins(runs: &[SuiteRun]) -> String {
-    let mut suites: BTreeMap<(&str, &str), BTreeSet<Suite>> = BTreeMap::new();
+    let mut by_origin: BTreeMap<(&str, &str), BTreeMap<Column, BTreeSet<Suite>>> = BTreeMap::new();
     for run in runs {
-        suites.entry((&run.commit, &run.machine)).or_default().insert(run.suite);
+        by_origin.entry((&run.commit, &run.machine)).or_default().entry(Column::of(run)).or_default().insert(run.suite);
     }
 
     let mut text = String::new();
-    for ((commit, machine), of_origin) in &suites {
-        text += &format!("- Commit {commit}, on {machine}");
-        if suites.len() > 1 {
-            text += &format!(": rows of {}", Vec::from_iter(of_origin.iter().map(|suite| suite.name())).join(", "));
+    for ((commit, machine), columns) in &by_origin {
+        text += &format!("- Commit {commit}, on {machine}.\n");
+        if by_origin.len() > 1 {
+            for (column, suites) in columns {
+                let suites = Vec::from_iter(suites.iter().map(|suite| suite.name())).join(", ");
+                text += &format!("  - {}: {suites}\n", column.title());
+            }
         }
-        text += ".\n";
     }
     text
 }

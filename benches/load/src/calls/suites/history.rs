@@ -85,15 +85,18 @@ pub(super) async fn of_deletion(timer: &mut Timer<'_>, data: Data) -> Outcome {
 
 /// The deleted keys are restored, deleted again, and loaded.
 pub(super) async fn rewrites(timer: &mut Timer<'_>, data: Data, overwrite: Overwrite) -> Outcome {
+    const UNDONE: &str = "undo --deleted, written";
     const BATCHED: &str = "del --batch-size 1000";
     let Data { values, prefix, keys } = data;
 
     let since = (overwrite.last + 1).to_string();
     let words = ["undo", "--deleted", "--since", &since, "--prefix", prefix, "--yes", "--no-wait", "--force"];
-    let row = Row::write("undo --deleted, written").needed_if(timer.wants(&[BATCHED]));
+    let row = Row::write(UNDONE).needed_if(timer.wants(&[BATCHED]));
     timer.command(row, &words, Text(&format!("wrote {} keys", keys + 1))).await?;
     let words = ["del", "--prefix", prefix, "--batch-size=1000"];
-    timer.command(Row::write(BATCHED), &words, Text(&format!("{}\n", keys + 1))).await?;
+    // `load` needs an empty prefix.
+    let row = Row::write(BATCHED).needed_if(timer.wants(&[UNDONE]) && timer.wants(&["load"]));
+    timer.command(row, &words, Text(&format!("{}\n", keys + 1))).await?;
 
     let words = ["load", &timer.store.path(DUMP)?];
     timer.command(Row::write("load"), &words, Text(&format!("wrote {keys} keys"))).await?;
