@@ -43,7 +43,7 @@ async fn a_moved_directory_needs_a_hand_over_and_a_rolled_back_one_contests_its_
     check_has(&destination.restore(&[]).err().unwrap(), "two stores wrote");
     moved.await_line("another store owns or contests").await;
     let status = moved.client_command("status").run();
-    assert!(status.status.code() == Some(1) && status.text().contains("the backup fails"), "{status:?}");
+    assert!(status.status.code() == Some(1) && status.text().contains("contests the prefix"), "{status:?}");
 
     super::owners::follow_advice(&destination, &moved).await;
     assert_eq!(destination.restored(&[]).await, Contents::of(&moved).await);

@@ -182,6 +182,7 @@ impl HealthFacts<'_> {
         let advice =
             format!("The bucket last had every change {seconds} s ago. The log of the leader names the cause.");
         if backup.extent.failure.is_some() {
+            let advice = format!("Uploads fail, or another store contests the prefix. {advice}");
             return Some(HealthProblem::grave("the backup fails", advice));
         }
         Some(HealthProblem::mild("the backup is late", advice))
