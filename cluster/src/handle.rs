@@ -401,6 +401,10 @@ impl Colleagues for ClusterHandle {
         self.shared.store.hard().starts
     }
 
+    fn log_version(&self) -> storage::wal::LogVersion {
+        storage::wal::LogVersion(self.shared.store.table().log_version)
+    }
+
     fn on_change(&self, wake: Box<dyn Fn() + Send + Sync>) {
         drop(self.shared.wake.set(wake));
     }

@@ -8,7 +8,7 @@ use storage::MemberId;
 
 /// The newest version of the log that this release applies. A new kind of record, or another answer of apply to an old
 /// one, is a new version, and may be used once [`MemberTable::log_version`] has reached it.
-pub const LOG_VERSION: u32 = 1;
+pub const LOG_VERSION: u32 = storage::wal::LogVersion::NEWEST.0;
 
 /// The members of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,5 +1,7 @@
 //! Stored values as people read them: Kubernetes objects, JSON and text.
 //!
+//! - [`StoredValue`] tells whether a value is a Kubernetes object, and which. [`keys`] has the shapes of their keys.
+//! - [`KubernetesRule`] decides which old versions a compaction keeps.
 //! - [`ReadableValue`] decodes a value, and prints it as JSON, YAML or text. It knows the types of Kubernetes, also
 //!   in protobuf.
 //! - [`ValueChanges`] is the diff of two versions: the changed fields, and the tools that changed them.
@@ -9,7 +11,7 @@
 //! Any bytes can be read: a value that is not understood becomes its length and hash. The memory and the time for one
 //! value are bounded.
 //!
-//! The crate works on values alone. It knows no keys, and opens no sockets.
+//! The crate knows no store, and opens no sockets.
 
 mod authors;
 mod changes;
@@ -18,7 +20,10 @@ mod edit;
 mod encode;
 mod encryption;
 mod frame;
+mod history_rule;
+mod identity;
 mod json;
+pub mod keys;
 mod limits;
 mod line_diff;
 mod long_numbers;
@@ -34,6 +39,8 @@ mod yaml;
 pub use changes::{FieldChange, ValueChanges};
 pub use edit::{ObjectEdit, active_namespace, edited, with_owners_of, without_owners};
 pub use encryption::EncryptionKey;
+pub use history_rule::KubernetesRule;
+pub use identity::{ObjectIdentity, StoredValue};
 pub use json::value_at;
 pub use limits::{length_and_hash, memory_needed};
 pub use text::{escaped_json, escaped_json_line, escaped_json_text, escaped_line, escaped_text};

@@ -12,7 +12,7 @@ use crate::text::escaped_text;
 use crate::{decode, json, outline, yaml};
 
 /// The self-described tag, with which an apiserver begins CBOR.
-const CBOR_MAGIC: &[u8] = b"\xd9\xd9\xf7";
+pub(crate) const CBOR_MAGIC: &[u8] = b"\xd9\xd9\xf7";
 
 /// True if a value begins as an apiserver's does in protobuf or CBOR, compressed or encrypted.
 pub fn has_kubernetes_magic(stored: &[u8]) -> bool {

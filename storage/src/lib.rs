@@ -65,7 +65,7 @@ pub use model::change::{Change, ChangeKind};
 pub use model::env::{Clock, Entropy, SystemClock, SystemEntropy};
 pub use model::error::Error;
 pub use model::error_kind::ErrorKind;
-pub use model::history::{HistoryGap, HistoryLoss, HistoryPolicy, LossCause};
+pub use model::history::{HistoryErasure, HistoryGap, HistoryLoss, HistoryPolicy, LossCause};
 pub use model::manual_clock::ManualClock;
 pub use model::meters::{Counter, Histogram, Meters, WalMeters};
 pub use model::metrics::{Distribution, MemtableSize, Metrics, Sweep, Watches, Written};
@@ -100,7 +100,7 @@ pub mod migration {
 
 /// The settings and reports of the compactor and the defragmenter, and the figures of a full store.
 pub mod upkeep {
-    pub use crate::keyspace::kept_history::compaction_plan::{CompactionCause, CompactionPlan, CompactionRule};
+    pub use crate::engine::space::COMPACTOR_KEY;
     pub use crate::keyspace::maintenance::auto_compaction::settings::{EarlyCompaction, UpkeepEvent, UpkeepSettings};
     pub use crate::keyspace::server::space_use::{RefusedPuts, SpaceByKind};
     pub use crate::mvcc::apply::time::ClockCorrection;

@@ -2,9 +2,11 @@
 
 mod busiest_range;
 mod rule;
+mod version_rule;
 
 pub use busiest_range::{BusyRange, NamedBytes, busiest};
 pub use rule::{Demand, KeptHistoryRule, Shortfall, age_step, default_limit};
+pub use version_rule::{Fate, VersionRule};
 
 /// The two kinds of old versions, in the order in which they are dropped. Dropping a kind drops the one before it too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,6 +60,6 @@ pub enum LossCause {
     WaitingWrite,
     /// A server's compaction that was not routine has left nothing below it.
     Compaction,
-    /// It had the plaintext of Secrets, or of values that encryption at rest has replaced.
-    Plaintext,
+    /// Too many ranges were forgotten, so two of them were joined at their common prefix.
+    Join,
 }

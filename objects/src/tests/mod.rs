@@ -4,6 +4,7 @@
 
 mod bounds;
 mod encodings;
+mod history_rule;
 mod scanning;
 
 use kit::Rng;

@@ -25,6 +25,8 @@ pub struct ServiceConfig {
     pub quota_bytes: i64,
     /// How long compacted versions are kept; `None` if they are not.
     pub history_retention: Option<Duration>,
+    /// True if a client's compaction keeps history even if it is not routine.
+    pub always_keeps_history: bool,
     /// Budgets, backup and metrics.
     pub state: Arc<ServerState>,
     /// Issues tokens and finds their callers.

@@ -10,7 +10,6 @@ use futures_util::{Stream, stream};
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::kv_server::Kv;
 use rpc_wire::{convert, raw_reply, status};
-use storage::upkeep::CompactionCause;
 use storage::{Error, RangeEnd, Revision};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
@@ -89,12 +88,16 @@ impl Kv for KvService {
 
     async fn compact(&self, request: Request<pb::CompactionRequest>) -> Answered<pb::CompactionResponse> {
         let (call, request) = self.context.begin(request).await?;
-        let plan = call.plan_compaction(Revision(request.revision), CompactionCause::Client).await?;
-        let outcome = call.try_write(|keyspace| keyspace.compact(plan)).await;
+        let upto = Revision(request.revision);
+        let outcome = if call.keeps_history(upto).await? {
+            call.try_write(|keyspace| keyspace.compact(upto)).await
+        } else {
+            call.try_write(|keyspace| keyspace.compact_and_erase(upto)).await
+        };
 
         // A revision that was compacted before is waited for too, because its sweep may still be running.
         if request.physical && matches!(outcome, Ok(Ok(_)) | Err(Error::Compacted { .. })) {
-            self.wait_swept(Revision(request.revision)).await?;
+            self.wait_swept(upto).await?;
         }
 
         let revision = outcome.map_err(|error| call.write_failure(&error))?.map_err(status::refused)?;

@@ -34,6 +34,7 @@ mod overview;
 mod range;
 mod recipes;
 pub mod reflection;
+mod routine;
 mod snapshot;
 mod top;
 mod watch;

@@ -17,6 +17,5 @@
 pub mod backup;
 pub mod errors;
 pub mod metrics;
-pub mod registry;
 pub mod state;
 pub mod traffic;

@@ -63,9 +63,6 @@ fn record(event: UpkeepEvent, metrics: &Metrics) -> Option<Progress> {
             warn!("an early compaction has timed out, and may still take effect");
         }
         UpkeepEvent::EarlyCompactionFailed(error) => warn!(%error, "an early compaction has failed"),
-        UpkeepEvent::PlaintextRemovalFailed(error) => {
-            warn!(%error, "kept history may still have plaintext, tried again after the next compaction");
-        }
         UpkeepEvent::Defragmenting(Proposal::RewriteAtWork, bytes) => {
             defragment::record_begun(metrics, "garbage outweighs data", bytes);
         }

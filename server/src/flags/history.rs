@@ -2,8 +2,9 @@
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use objects::KubernetesRule;
+use objects::keys::{Ephemeral, KubeRegistry};
 use rpc_net::edge::{Address, Endpoint, Serves};
-use storage::upkeep::CompactionRule;
 use storage::{HistoryPolicy, Key};
 use tools_web_ui::UiSettings;
 
@@ -20,11 +21,17 @@ pub(super) fn policy(matches: &ArgMatches) -> Option<HistoryPolicy> {
     (!policy.retention.is_zero()).then_some(policy)
 }
 
-pub(super) fn compaction_rule(matches: &ArgMatches) -> CompactionRule {
+pub(super) fn version_rule(matches: &ArgMatches) -> KubernetesRule {
     let is_typed = matches.value_source("history-retention") != Some(ValueSource::DefaultValue);
-    CompactionRule {
-        always_keeps_history: is_typed && !duration(matches, "history-retention").is_zero(),
+
+    // Each of the three default prefixes stands for its kind of object, under any prefix.
+    let skipped = list(matches, "history-skip");
+    let standard = KubeRegistry::new(KubeRegistry::STANDARD);
+    let is_kept = |kind: &Ephemeral| skipped.iter().all(|prefix| standard.key(kind.folder(), "") != *prefix);
+    KubernetesRule {
+        keeps_other_values: is_typed && !duration(matches, "history-retention").is_zero(),
         keeps_plaintext_secrets: is_given(matches, "history-plaintext-secrets"),
+        kept_ephemeral: Ephemeral::ALL.into_iter().filter(is_kept).collect(),
     }
 }
 

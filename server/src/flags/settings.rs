@@ -79,7 +79,7 @@ pub(crate) struct Settings {
     pub(crate) compresses_values: bool,
     /// The kept history, which outlives a compaction.
     pub(crate) history: Option<storage::HistoryPolicy>,
-    pub(crate) compaction_rule: storage::upkeep::CompactionRule,
+    pub(crate) version_rule: objects::KubernetesRule,
     /// The backup in a bucket; `None` if there is none.
     pub(crate) backup: Option<BackupSettings>,
     /// The operator has confirmed that there is none.
@@ -134,7 +134,7 @@ pub(super) fn build(
         memtable_follows_data: matches.get_one::<u64>("recent-bytes").is_none(),
         compresses_values: *matches.get_one("compress-values").expect("the table gives this flag a default"),
         history: history::policy(matches),
-        compaction_rule: history::compaction_rule(matches),
+        version_rule: history::version_rule(matches),
         backup: obstacles.record(super::backup::settings(matches)).flatten(),
         wants_no_backup: super::tls::is_given(matches, "no-backup"),
         ui: history::ui(matches, &listen, &advertise_client_urls, obstacles),

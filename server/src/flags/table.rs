@@ -176,7 +176,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(LOGGING, "warning-apply-duration", Kind::Duration, "DURATION", "100ms", "Log requests that are slower than this; 0 means the default"),
     flag(LOGGING, "metrics", Kind::Text, "DETAIL", "basic", "With extensive, /metrics has a histogram of durations for each gRPC method"),
     flag(HISTORY, "history-retention", Kind::Duration, "DURATION", "24h",
-        "How long compacted versions stay readable for `sternpost history` and `undo`; 0 keeps none. Unless this is set, only an apiserver's and the automatic compactions of a Kubernetes store keep any"),
+        "How long compacted versions stay readable for `sternpost history` and `undo`; 0 keeps none. Unless this is set, only Kubernetes' objects keep any, and only through an apiserver's and automatic compactions"),
     flag(HISTORY, "history-plaintext-secrets", Kind::Switch, "BOOL", "false", "Keep compacted Secrets also if they are not encrypted at rest"),
     flag(HISTORY, "history-max-bytes", Kind::Size, "BYTES", "", "Size of kept history above which the busiest keys lose theirs [default: 3/4 of the quota minus other data; at least 1/8]"),
     flag(HISTORY, "history-skip", Kind::Text, "PREFIXES", "/registry/leases/,/registry/masterleases/,/registry/events/",

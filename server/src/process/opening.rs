@@ -47,7 +47,7 @@ pub(crate) async fn open(
         let backup = settings.backup.map(BucketBackup);
         let backup = backup.as_ref().map(|backup| backup as &dyn BackupSource);
         let node = Start::new(opening, settings.node, &settings.adoption, backup).run(row)?;
-        node.keyspace().server().set_compaction_rule(settings.compaction_rule);
+        node.keyspace().server().set_version_rule(Arc::new(settings.version_rule));
         if settings.memtable_follows_data {
             node.keyspace().maintenance().size_memtable_by_data();
         }

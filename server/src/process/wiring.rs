@@ -55,6 +55,7 @@ pub(crate) fn api(node: &Node, settings: &Settings, state: &Arc<ServerState>, st
         progress_interval: settings.progress_interval,
         quota_bytes: quota_bytes(settings),
         history_retention: settings.history.as_ref().map(|policy| policy.retention),
+        always_keeps_history: settings.version_rule.keeps_other_values,
         state: Arc::clone(state),
         shutdown: stop,
     };

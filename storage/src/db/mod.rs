@@ -50,6 +50,7 @@ use crate::memtable::MemtableData;
 use crate::memtable::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 use crate::model::access::Access;
 use crate::model::error::Error;
+use crate::model::history::HistoryGap;
 use crate::model::types::{LeaseId, MemberId, Revision};
 use crate::wal::ValueFiles;
 
@@ -73,13 +74,12 @@ pub(crate) use copy::defragmentation::{Defragmentation, DefragmentationStep, unf
 use file::backend::Backend;
 use file::errors::{InTable, name_file};
 use file::guard::PageGuard;
-use kept_size::{CountBasis, KeptHistorySize};
+use kept_size::{CountBasis, KeptHistorySize, NewCount};
 pub(crate) use open::check_pages;
 #[cfg(test)]
 pub(crate) use open::stored_features;
 pub(crate) use open::{pin_value_files, reached};
 pub(crate) use read::backward_reader::{BackwardReader, ChangeHead};
-use read::history_count::CountedStretch;
 pub(crate) use read::index_extract::NextVersion;
 pub(crate) use read::scan::Tombstones;
 pub use salvage::Lost;
@@ -92,6 +92,7 @@ pub(crate) use schema::features::{Feature, Features};
 pub(crate) use schema::kept_history::KeptHistory;
 use schema::meta::Meta;
 use schema::row_count::RowCount;
+pub(crate) use schema::rule_progress::{RuleProgress, RuleSchedule};
 pub(crate) use schema::tables::TableId;
 use schema::transaction::{DbTxn, RowObserver};
 use schema::value_files::UsedValueFiles;
@@ -115,6 +116,8 @@ pub(crate) struct Db {
     row_count: Mutex<RowCount>,
     /// The bytes of kept history. They change only while `commits` is locked.
     kept_size: Mutex<KeptHistorySize>,
+    /// The gaps that commits have made by joining others, until `take_joined_gaps`.
+    joined_gaps: Mutex<Vec<HistoryGap>>,
     /// The value files that the last commit points into.
     used_files: Mutex<UsedValueFiles>,
     files: Arc<ValueFiles>,
@@ -183,31 +186,15 @@ impl Db {
         self.commit(|txn, before| write::flush::write(txn, before, memtable, garbage, LargeValues::Copy, None))
     }
 
-    /// Runs one step of the sweep, in one durable commit. It visits the next `rows_max` or so versions up to
-    /// `compacted`, and deletes those that can no longer be read. It moves the rows of kept history out of `index`,
-    /// and with compression stores their values as deltas. Errors, all fatal: `Io`, `Corrupt`.
-    pub(crate) fn sweep(&self, compacted: Revision, rows_max: usize) -> Result<SweepReport, Error> {
-        let rows_max = rows_max.max(1);
-        match self.plan_deltas(compacted, rows_max)? {
-            None => {
-                let moves = self.plan_moves(usage::worst_sweep_bytes(rows_max, self.size_bytes()), Vec::new())?;
-                self.commit(|txn, before| write::sweep::step(txn, before, compacted, rows_max, &moves))
-            }
-            Some(deltas) => self.sweep_with_deltas(deltas, compacted, rows_max),
-        }
-    }
-
     /// Runs `work` in one durable commit. `work` receives the previous `meta` and returns the new one.
     fn commit<T>(&self, work: impl FnOnce(&DbTxn<'_>, &Meta) -> Result<(Meta, T), Error>) -> Result<T, Error> {
-        self.commit_with_kept_size(|txn, before, _| {
-            work(txn, before).map(|(after, report)| (after, Vec::new(), report))
-        })
+        self.commit_with_kept_size(|txn, before, _| work(txn, before).map(|(after, report)| (after, None, report)))
     }
 
-    /// Like `commit`, for work that also returns the stretches of kept history that it has counted.
+    /// Like `commit`, for work that may also return a new count of the kept history.
     fn commit_with_kept_size<T>(
         &self,
-        work: impl FnOnce(&DbTxn<'_>, &Meta, &mut KeptHistorySize) -> Result<(Meta, Vec<CountedStretch>, T), Error>,
+        work: impl FnOnce(&DbTxn<'_>, &Meta, &mut KeptHistorySize) -> Result<(Meta, Option<NewCount>, T), Error>,
     ) -> Result<T, Error> {
         let _commits = lock(&self.commits);
         self.check_name()?;
@@ -220,13 +207,15 @@ impl Db {
         let (after, used_files, count, report) = schema::transaction::durably(&self.database, |redb| {
             let encoded = before.compression.bytes.into();
             let count = (*self.row_count()).into();
-            let mut txn = DbTxn { redb, scrub, used_files: self.used_files().clone().into(), encoded, count };
+            let mut txn =
+                DbTxn { scrub, used_files: self.used_files().clone().into(), encoded, count, ..DbTxn::unseen(redb) };
             let basis = CountBasis::read(redb, &before)?;
 
             let (mut after, counted, report) = work(&txn, &before, &mut kept_size)?;
 
             txn.write_counts(&before, &mut after, &self.files)?;
             kept_size.follow(redb, &basis, &CountBasis::read(redb, &after)?, counted)?;
+            lock(&self.joined_gaps).append(txn.joined_gaps.get_mut());
             Ok((after, txn.used_files.into_inner(), txn.count.into_inner(), report))
         })?;
 
@@ -290,6 +279,10 @@ impl Db {
 
     pub(crate) fn value_files(&self) -> &Arc<ValueFiles> {
         &self.files
+    }
+
+    pub(crate) fn take_joined_gaps(&self) -> Vec<HistoryGap> {
+        std::mem::take(&mut lock(&self.joined_gaps))
     }
 
     fn row_count(&self) -> MutexGuard<'_, RowCount> {
@@ -424,6 +417,11 @@ impl DbReader {
         self.meta.moved_upto
     }
 
+    #[cfg(test)]
+    pub(crate) fn has_feature(&self, feature: Feature) -> bool {
+        self.meta.features.has(feature)
+    }
+
     /// The rows in `index` and in `kept_index`.
     #[cfg(test)]
     pub(crate) fn partition_rows(&self) -> (u64, u64) {
@@ -473,6 +471,15 @@ pub(crate) enum IndexValue {
     Inline(Bytes),
     /// The length of a value that lies in `changes`, under the version's revision pair.
     InChanges(u64),
+}
+
+impl IndexValue {
+    /// An empty value lies in the row itself, so this length is free to say that `changes` has no value either.
+    pub(crate) const NOT_KEPT: IndexValue = IndexValue::InChanges(0);
+
+    pub(crate) fn is_not_kept(&self) -> bool {
+        *self == IndexValue::NOT_KEPT
+    }
 }
 
 /// The contents of the small tables, loaded into memory at startup.

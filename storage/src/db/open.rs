@@ -188,6 +188,7 @@ pub(super) fn db(
         scrub,
         row_count: row_count.into(),
         kept_size: kept_size.into(),
+        joined_gaps: Mutex::default(),
         used_files: used_files.into(),
         files,
         fs,

@@ -6,7 +6,8 @@
 //! - The flushed revision: the sweep sees only what is in the database file.
 //! - A *pin*, which a snapshot, a backup or a scan takes on the revision that it reads.
 //! - The *kept history*: compacted versions that stay stored, from the oldest retained revision on. They are dropped
-//!   when they are too old, or when `compaction`'s `KeptHistoryRule` demands their space.
+//!   when they are too old, or when `compaction`'s `KeptHistoryRule` demands their space. A server's `VersionRule`
+//!   decides which versions are kept at all.
 //!
 //! This file only decides. `maintain/` does the work.
 
@@ -16,17 +17,25 @@ use std::time::Duration;
 use compaction::history::{Demand, KeptHistoryRule, Shortfall, age_step, default_limit};
 use compaction::space::Remedy;
 
-use crate::db::{DbReader, KeptHistory};
+use crate::db::{DbReader, KeptHistory, RuleProgress, RuleSchedule};
 use crate::engine::history_losses::KeptHistoryLosses;
 use crate::engine::pins::{RevisionPin, RevisionPins};
 use crate::engine::space::DiskUse;
-use crate::model::history::{HistoryPolicy, KeptBytes};
+use crate::model::history::{HistoryErasure, HistoryGap, HistoryLoss, HistoryPolicy, KeptBytes, LossCause, SweepRule};
+use crate::model::request::KeyRange;
 use crate::model::types::Revision;
+use crate::mvcc::apply::State;
 
 /// The progress of the sweep, and all limits on it.
 #[derive(Debug)]
 pub(crate) struct Retention {
     compacted: Revision,
+    /// The revision below which a compaction has ended all kept history. The database file learns of it later.
+    erased: Revision,
+    /// The last such compaction in this process that has dropped anything.
+    erasure: Option<HistoryErasure>,
+    /// `None` in a library.
+    rules: Option<GivenRules>,
     stored: StoredVersions,
     pins: RevisionPins,
     policy_change: PolicyChange,
@@ -41,6 +50,14 @@ pub(crate) struct Retention {
     /// unlimited until the compactor has counted.
     pub(crate) compactable: u64,
     pub(crate) losses: KeptHistoryLosses,
+}
+
+/// A server's rule for old versions, and the one that it replaces.
+#[derive(Debug)]
+struct GivenRules {
+    given: SweepRule,
+    earlier: Option<SweepRule>,
+    schedule: RuleSchedule,
 }
 
 /// What the database file contains as of its last commit.
@@ -108,9 +125,12 @@ impl StoredVersions {
 }
 
 impl Retention {
-    pub(super) fn new(db: &DbReader, compacted: Revision) -> Retention {
+    pub(super) fn new(db: &DbReader, state: &State) -> Retention {
         Retention {
-            compacted,
+            compacted: state.applied.compacted,
+            erased: state.erased,
+            erasure: None,
+            rules: None,
             stored: StoredVersions::of(db),
             pins: RevisionPins::default(),
             policy_change: PolicyChange::Unchanged,
@@ -175,8 +195,76 @@ impl Retention {
         }
     }
 
-    pub(super) fn set_compacted(&mut self, compacted: Revision) {
-        self.compacted = compacted;
+    /// Follows the compactions that were applied, and records one that drops kept history.
+    pub(super) fn on_applied(&mut self, state: &State) {
+        if state.erased > self.erased {
+            // What the sweep has not visited yet is not counted either.
+            let has_history = self.kept_bytes().total() > 0 || self.visited() < self.compacted;
+            if has_history && self.compacted_history().is_some() {
+                let below = state.erased;
+                self.erasure = Some(HistoryErasure { below, time_ms: state.applied.time_ms });
+                self.record_loss(KeyRange::all(), below, LossCause::Compaction);
+            }
+            self.erased = state.erased;
+        }
+        self.compacted = state.applied.compacted;
+    }
+
+    pub(super) fn record_joins(&mut self, joined: Vec<HistoryGap>) {
+        joined.into_iter().for_each(|gap| self.record_loss(gap.range, gap.begins, LossCause::Join));
+    }
+
+    fn record_loss(&mut self, range: KeyRange, below: Revision, cause: LossCause) {
+        self.losses.add(HistoryLoss { range, below, bytes: 0, has_deletions: true, cause });
+    }
+
+    /// The revision below which no key has kept history, even if the database file does not say so yet.
+    pub(crate) fn erased(&self) -> Revision {
+        self.erased
+    }
+
+    /// The last compaction that has dropped kept history.
+    pub(crate) fn erasure(&self) -> Option<HistoryErasure> {
+        self.erasure.or(self.kept()?.erasure)
+    }
+
+    /// True if the database file must learn of an erasure: for the sweep, or to remember it.
+    pub(crate) fn erasure_is_due(&self) -> bool {
+        let Some(kept) = self.kept() else { return false };
+        kept.oldest_retained < self.erased.min(self.stored.flushed) || kept.erasure != self.erasure()
+    }
+
+    /// Takes a server's rule. If it is a new one, it applies above the revision `compacted`.
+    pub(crate) fn set_rule(&mut self, given: SweepRule, compacted: Revision) {
+        let stored = self.kept().and_then(|kept| kept.rule).map(|progress| progress.schedule);
+        let schedule = RuleSchedule::after_start(stored, given.rule.id(), compacted);
+        let earlier = match schedule.earlier_id {
+            0 => None,
+            id => Some(SweepRule { rule: given.rule.earlier(id), ..given }),
+        };
+        self.rules = Some(GivenRules { given, earlier, schedule });
+    }
+
+    /// Records that all members can read a file that the rule has changed.
+    pub(super) fn finalize_rule(&mut self) {
+        if let Some(GivenRules { given, earlier, .. }) = &mut self.rules {
+            earlier.iter_mut().chain([given]).for_each(|rule| rule.is_provisional = false);
+        }
+    }
+
+    /// The progress of the rule, as it is stored or is to be stored.
+    pub(crate) fn rule_progress(&self) -> Option<RuleProgress> {
+        let mut progress = self.kept().and_then(|kept| kept.rule);
+        if let Some(rules) = &self.rules {
+            progress.get_or_insert_default().schedule = rules.schedule;
+        }
+        progress
+    }
+
+    /// The rule that is in force.
+    pub(crate) fn version_rule(&self) -> Option<&SweepRule> {
+        let rules = self.rules.as_ref()?;
+        if self.compacted > rules.schedule.waits_for { Some(&rules.given) } else { rules.earlier.as_ref() }
     }
 
     /// The policy and the extent of the kept history; `None` if the store keeps none.
@@ -199,16 +287,19 @@ impl Retention {
         self.stored.swept
     }
 
-    /// How far the sweep has got with either of its cursors. The retire pass deletes only versions of keys without
-    /// kept history, and moves the rows of the others.
+    /// How far the sweep has got with any of its passes. The retire pass deletes only the versions that are not kept,
+    /// and moves the rows of the others.
     pub(crate) fn visited(&self) -> Revision {
-        self.kept().map_or(self.swept(), |kept| kept.retire_cursor.min(self.stored.moved_upto).max(self.swept()))
+        let Some(kept) = self.kept() else { return self.swept() };
+        let ruled = self.version_rule().map_or(kept.retire_cursor, |rule| kept.rule_cursor(rule));
+        kept.retire_cursor.min(self.stored.moved_upto).min(ruled).max(self.swept())
     }
 
     /// Asks for a policy to be stored, unless the database file has it already.
     pub(crate) fn ask_for(&mut self, policy: Option<HistoryPolicy>) {
         self.confirm_settings();
-        if self.policy_waits() || self.kept().map(|kept| &kept.policy) != policy.as_ref() {
+        let lacks_progress = self.kept().is_some_and(|kept| kept.rule != self.rule_progress());
+        if self.policy_waits() || lacks_progress || self.kept().map(|kept| &kept.policy) != policy.as_ref() {
             self.policy_change = policy.map_or(PolicyChange::KeepNothing, PolicyChange::Keep);
         }
     }
@@ -243,7 +334,7 @@ impl Retention {
 
     /// The kept history, if it contains anything: its oldest retained revision is below the compacted revision.
     fn compacted_history(&self) -> Option<&KeptHistory> {
-        self.kept().filter(|kept| kept.oldest_retained < self.compacted)
+        self.kept().filter(|kept| kept.oldest_retained.max(self.erased) < self.compacted)
     }
 
     pub(crate) fn kept_bytes(&self) -> KeptBytes {
@@ -278,7 +369,8 @@ impl Retention {
 
     /// `Remedy::Sweep` if the sweep may still free space, or if the count may find kept history to drop.
     pub(crate) fn pending_sweep(&self) -> Option<Remedy> {
-        if self.sweep_is_due() || self.count_is_due() || self.is_pinned() { Some(Remedy::Sweep) } else { None }
+        let is_due = self.sweep_is_due() || self.count_is_due() || self.erasure_is_due();
+        if is_due || self.is_pinned() { Some(Remedy::Sweep) } else { None }
     }
 
     /// The kept history to drop next, if any. Returns `None` while a sweep or count is due, because the counted bytes

@@ -13,7 +13,7 @@ use crate::model::error::Error;
 use crate::model::types::{MemberId, Position};
 use crate::mvcc::apply::State;
 use crate::wal::frame::FrameHeader;
-use crate::wal::{Colleagues, Standing, Wal};
+use crate::wal::{Colleagues, LogVersion, Standing, Wal};
 
 /// Chosen when the keyspace opens. The committer's two sides are `commit/local_wal.rs` and `commit/shared_log.rs`.
 #[derive(Debug)]
@@ -62,6 +62,11 @@ impl Sequencer {
 
     pub(crate) fn is_shared(&self) -> bool {
         self.agreement().is_some()
+    }
+
+    /// True if every member can read what this version of the log has brought.
+    pub(crate) fn knows(&self, version: LogVersion) -> bool {
+        self.agreement().is_none_or(|agreement| agreement.colleagues.log_version() >= version)
     }
 
     /// The time that a new term adds to every lease.

@@ -466,7 +466,7 @@ impl Published {
             time: StoreTime::default(),
             pending_raise: None,
             disk,
-            retention: Retention::new(&sources.db, state.applied.compacted),
+            retention: Retention::new(&sources.db, state),
             lists: RunningLists::default(),
             compression_asked: None,
             earlier_readers: Vec::new(),
@@ -491,13 +491,14 @@ impl Published {
         self.alarms = state.alarms();
         self.alarms_asked_for = state.alarms_asked_for();
         self.disk.on_applied(state, member);
-        self.retention.set_compacted(self.compacted);
+        self.retention.on_applied(state);
     }
 
     /// Publishes a commit of the database file: new views use `reader`.
     pub(crate) fn set_db_reader(&mut self, reader: Arc<DbReader>, db: &Db) {
         self.disk.record_db(db);
         self.retention.set_db_reader(&reader);
+        self.retention.record_joins(db.take_joined_gaps());
         self.earlier_readers.retain(|earlier| earlier.strong_count() > 0);
         self.earlier_readers.push(Arc::downgrade(&self.sources.db));
         self.sources.db = reader;

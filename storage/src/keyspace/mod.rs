@@ -34,8 +34,7 @@ use crate::dir::{Directory, Identity};
 use crate::engine::shared::Shared;
 use crate::engine::watch::hub::Hub;
 use crate::keyspace::handles::TestHooks;
-use crate::keyspace::kept_history::compaction_plan::CompactionRule;
-use crate::keyspace::kept_history::plaintext::PlaintextSearch;
+use crate::keyspace::kept_history::unswept::UnsweptKeys;
 use crate::keyspace::library::key_turns::KeyTurns;
 use crate::keyspace::lifecycle::open::Threads;
 use crate::keyspace::lifecycle::timers::Timers;
@@ -100,9 +99,7 @@ pub(crate) struct KeyspaceInner {
     /// Lets optimistic updates that conflict on a key run one after the other.
     turns: Arc<KeyTurns>,
     auto_compaction: Mutex<AutoCompactionStats>,
-    /// `None` in a library.
-    compaction_rule: Mutex<Option<CompactionRule>>,
-    plaintext: Mutex<PlaintextSearch>,
+    unswept_keys: Mutex<UnsweptKeys>,
     /// The compacted revision before a member catches up.
     compacted_at_open: Revision,
 }

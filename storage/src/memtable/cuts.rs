@@ -67,6 +67,7 @@ impl MemtableData {
             access: cut.access.clone(),
             marks: self.marks_where(|revision| revision <= cut.applied.revision),
             forgotten: self.forgotten.iter().take(cut.forgotten).cloned().collect(),
+            erased: self.erased.min(cut.applied.compacted),
             ..MemtableData::default()
         };
 
@@ -93,6 +94,7 @@ impl MemtableData {
             access: self.access.clone(),
             marks: self.marks_where(|revision| revision > cut.applied.revision),
             forgotten: self.forgotten.iter().skip(cut.forgotten).cloned().collect(),
+            erased: self.erased,
             cuts: later.map(shift).collect(),
             ..MemtableData::default()
         };

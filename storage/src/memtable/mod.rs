@@ -88,6 +88,8 @@ pub(crate) struct MemtableData {
     pub(crate) marks: BTreeMap<u64, Revision>,
     /// The key ranges that a `Forget` has excluded from kept history, each up to a revision; see `db/write/sweep.rs`.
     pub(crate) forgotten: Vec<HistoryGap>,
+    /// The revision below which a `Forget` of all keys has ended the kept history; 0 if none has.
+    pub(crate) erased: Revision,
     /// The WAL position and the revisions when the memtable was frozen. After its flush, a replay begins there.
     pub(crate) applied: Applied,
     /// The memory that the memtable takes, in bytes. This is what *weight* means below, for a change too.
@@ -165,12 +167,6 @@ impl Memtable {
     pub(crate) fn get(&self, key: &[u8], at: RevisionPair) -> Option<Arc<Change>> {
         let data = self.read();
         data.keys.get(key).and_then(|versions| newest(versions, at)).cloned()
-    }
-
-    /// The change that was made exactly at `at`.
-    pub(crate) fn change_at(&self, at: RevisionPair) -> Option<Arc<Change>> {
-        let changes = &self.read().changes;
-        changes.get(changes.binary_search_by_key(&at, |change| change.at).ok()?).cloned()
     }
 
     /// The revision pairs of all versions of `key`, oldest first.

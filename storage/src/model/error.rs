@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use crate::model::types::{LeaseId, Position, WatchId};
+use crate::model::types::{LeaseId, Position, Revision, WatchId};
 
 /// Why a request failed, or why the keyspace cannot continue.
 ///
@@ -160,6 +160,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// The error for the value of a put at `revision` that kept history lacks.
+    pub(crate) fn value_not_kept(revision: Revision, compacted: Revision) -> Error {
+        Error::Compacted { asked: revision.0, compacted: compacted.max(revision.next()).0 }
+    }
+
     /// An input/output error while `doing` something to a named file.
     pub fn io(doing: impl Into<String>, error: &std::io::Error) -> Error {
         Error::Io { doing: doing.into(), reason: error.to_string() }

@@ -1,11 +1,11 @@
 //! Kept history, the versions that outlive a compaction: how much of it is kept, and where it has gaps.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use compaction::history::LossCause;
-pub(crate) use compaction::history::{KeptBytes, OldVersions};
+pub(crate) use compaction::history::{Fate, KeptBytes, OldVersions, VersionRule};
 
-use crate::model::clusters::ClusterSkips;
 use crate::model::request::{Key, KeyRange};
 use crate::model::types::Revision;
 
@@ -19,8 +19,7 @@ pub struct HistoryPolicy {
     /// compressed values it means more, as long as current values and kept history fill at most three quarters of the
     /// limit.
     pub bytes_max: Option<u64>,
-    /// Keys with these prefixes have no kept history. `/registry/leases/`, `/registry/masterleases/` and
-    /// `/registry/events/` also stand for these folders of every other Kubernetes cluster in the keyspace.
+    /// Keys with these prefixes have no kept history.
     pub skip: Vec<Key>,
 }
 
@@ -94,27 +93,18 @@ impl HistoryGap {
 pub(crate) struct OldestRetained {
     pub(crate) of_all_keys: Revision,
     pub(crate) gaps: Vec<HistoryGap>,
-    pub(crate) clusters: ClusterSkips,
 }
 
 impl OldestRetained {
     /// The same revision for all keys.
     pub(crate) fn even(oldest_retained: Revision) -> OldestRetained {
-        OldestRetained { of_all_keys: oldest_retained, ..OldestRetained::default() }
-    }
-
-    /// The lowest readable revision of a key that is in none of `gaps`.
-    fn without_gaps(&self, key: &[u8]) -> Revision {
-        match self.clusters.folder_of(key) {
-            Some(_) => self.of_all_keys.max(self.clusters.begins),
-            None => self.of_all_keys,
-        }
+        OldestRetained { of_all_keys: oldest_retained, gaps: Vec::new() }
     }
 
     /// The revision below which the key has no kept history at all.
     pub(crate) fn of(&self, key: &[u8]) -> Revision {
         let gaps = self.gaps.iter().filter(|gap| !gap.keeps_deletions() && gap.range.contains(key));
-        gaps.map(|gap| gap.begins).fold(self.without_gaps(key), Revision::max)
+        gaps.map(|gap| gap.begins).fold(self.of_all_keys, Revision::max)
     }
 
     /// The revision from which on the key has all its versions.
@@ -123,8 +113,26 @@ impl OldestRetained {
             .iter()
             .filter(|gap| gap.range.contains(key))
             .map(|gap| gap.begins)
-            .fold(self.without_gaps(key), Revision::max)
+            .fold(self.of_all_keys, Revision::max)
     }
+}
+
+/// A server's rule for old versions, as the sweep applies it.
+#[derive(Clone, Debug)]
+pub(crate) struct SweepRule {
+    pub(crate) rule: Arc<dyn VersionRule>,
+    /// True while a member of the cluster cannot read a file that the rule has changed. A value that must go then leaves
+    /// a gap, and all other versions stay stored.
+    pub(crate) is_provisional: bool,
+}
+
+/// A compaction that was not routine, and has dropped kept history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HistoryErasure {
+    /// The revision at which kept history began afterwards.
+    pub below: Revision,
+    /// When it happened, in milliseconds since 1970.
+    pub time_ms: u64,
 }
 
 /// Kept history that was dropped before its retention was over.

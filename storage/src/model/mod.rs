@@ -6,7 +6,6 @@ pub mod access;
 pub(crate) mod change;
 pub(crate) mod change_ref;
 pub(crate) mod change_selection;
-pub(crate) mod clusters;
 mod constructors;
 pub(crate) mod env;
 pub(crate) mod error;

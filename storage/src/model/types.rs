@@ -76,6 +76,14 @@ impl RevisionPair {
     pub fn last_of(main: Revision) -> RevisionPair {
         RevisionPair { main, sub: i64::MAX }
     }
+
+    /// The highest pair below this one.
+    pub(crate) fn before(self) -> RevisionPair {
+        match self.sub {
+            0 => RevisionPair::last_of(Revision(self.main.0 - 1)),
+            sub => RevisionPair { sub: sub - 1, ..self },
+        }
+    }
 }
 
 /// A hash chain over all frames up to a position. Two WALs with the same digest have the same frames up to there.

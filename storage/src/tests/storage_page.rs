@@ -124,7 +124,7 @@ fn three_passes() -> Vec<Block> {
     let stored = |label: &str| line(label, &revisions_by_key(&disk, "index"), &revisions_by_key(&disk, "kept_index"));
     let mut block = vec![line("", "index", "kept_index"), stored("before")];
     for pass in ["expire to 3", "retire to 9"] {
-        db.sweep(Revision(9), 100).unwrap();
+        db.sweep(Revision(9), 100, None).unwrap();
         block.push(stored(pass));
     }
     db.evict(&KeyRange::single(Key::new("p").unwrap()), OldVersions::Replaced, Revision(6), 100).unwrap();

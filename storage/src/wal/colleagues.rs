@@ -25,6 +25,17 @@ pub struct Standing {
 /// The answer of [`Colleagues::read_index`].
 pub type ReadIndex = Pin<Box<dyn Future<Output = Result<Position, Error>> + Send>>;
 
+/// A version of the log. Each brings kinds of records or rows, which a cluster writes once all its members know them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogVersion(pub u32);
+
+impl LogVersion {
+    /// Brings the feature `version-rule` of the database file, which a snapshot transfer passes on.
+    pub(crate) const VERSION_RULE: LogVersion = LogVersion(2);
+    /// The newest version that this release knows.
+    pub const NEWEST: LogVersion = LogVersion(2);
+}
+
 /// The other members of a shared log.
 ///
 /// `Wal::read` of such a log gives only frames that can never change, with the same bytes on every member. The first
@@ -47,6 +58,10 @@ pub trait Colleagues: Debug + Send + Sync {
     /// The time that a new term adds to every lease, because the last leader may still be renewing it.
     fn lease_grace(&self) -> Duration {
         Duration::ZERO
+    }
+    /// The newest version of the log that all members know. It never falls.
+    fn log_version(&self) -> LogVersion {
+        LogVersion::NEWEST
     }
     /// The position that a read which begins now must have seen. Without a quorum there is no answer.
     fn read_index(&self) -> ReadIndex;

@@ -43,7 +43,7 @@ mod memory;
 mod tests;
 
 pub(crate) use colleagues::TERM_WRITER;
-pub use colleagues::{Colleagues, ReadIndex, Standing};
+pub use colleagues::{Colleagues, LogVersion, ReadIndex, Standing};
 pub use local::spare_descriptors::keep_value_files_open;
 pub use local::{DirectoryLoss, WalRefusal};
 pub(crate) use local::{

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::fleet::{Fleet, check_refusal, eventually};
 use super::forgetting::files_with;
 
-const PASSWORD: &str = "password-7f3a91";
+pub(super) const PASSWORD: &str = "password-7f3a91";
 const SECRET: &str = "/registry/secrets/shop/db";
 const CONFIG: &str = "/registry/configmaps/shop/conf";
 const NAMESPACE: &str = "/registry/namespaces/shop";
@@ -35,17 +35,17 @@ async fn announce(client: &mut Client) -> i64 {
     revision
 }
 
-async fn compact_as_apiserver(client: &mut Client) {
+pub(super) async fn compact_as_apiserver(client: &mut Client) {
     let revision = announce(client).await;
     client.compact(revision, None).await.unwrap();
 }
 
-fn value_at(server: &Server, key: &str, revision: i64) -> Option<String> {
+pub(super) fn value_at(server: &Server, key: &str, revision: i64) -> Option<String> {
     tokio::task::block_in_place(|| server.run(&format!("show {key} --at {revision} -o raw"))).ok()
 }
 
 /// Defragments, and searches the database file and its value files.
-fn stores_password(server: &Server) -> bool {
+pub(super) fn stores_password(server: &Server) -> bool {
     tokio::task::block_in_place(|| server.run("defrag")).unwrap();
     let files = files_with(&server.data(), PASSWORD.as_bytes());
     files.iter().any(|file| file.extension().is_some_and(|extension| extension == "redb" || extension == "val"))
@@ -60,26 +60,39 @@ fn object(kind: &str, name: &str) -> String {
         .to_string()
 }
 
+/// An object that differs from others of its kind in `text`.
+fn with_text(kind: &str, text: &str) -> String {
+    json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "a"}, "data": {"a": text}}).to_string()
+}
+
+/// Writes an object with the text `old`, and replaces it. Returns the revision of `old`.
+pub(super) async fn edit(client: &mut Client, key: &str, kind: &str, old: &str) -> i64 {
+    replace(client, key, &with_text(kind, old), &with_text(kind, "new")).await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_compaction_that_no_apiserver_announced_leaves_nothing_below_it() {
     let mut server = Server::start(&[]).await;
     let mut client = connect(&server).await;
-    let old = replace(&mut client, CONFIG, PASSWORD, "new").await;
+    let old = edit(&mut client, CONFIG, "ConfigMap", PASSWORD).await;
     compact_as_apiserver(&mut client).await;
-    assert_eq!(value_at(&server, CONFIG, old).unwrap(), PASSWORD);
+    assert_eq!(value_at(&server, CONFIG, old).unwrap(), with_text("ConfigMap", PASSWORD));
     assert!(stores_password(&server));
 
     let now = put(&mut client, "other", "1").await;
     assert_eq!(client.compact(now, None).await.unwrap().header().unwrap().revision(), now);
     assert_eq!(value_at(&server, CONFIG, old), None);
     server.await_line("a compaction dropped the kept history").await;
+    assert!(server.log().lines().any(|line| line.contains("WARN") && line.contains("etcd-defrag")));
     check_refusal(client.compact(now, None).await, "has been compacted");
     check_refusal(client.compact(now + 1, None).await, "future revision");
 
     server.kill();
     server.start_again().await;
     assert_eq!(value_at(&server, CONFIG, old), None);
-    assert_eq!(value_at(&server, CONFIG, now).unwrap(), "new");
+    assert_eq!(value_at(&server, CONFIG, now).unwrap(), with_text("ConfigMap", "new"));
+    let status = server.run("status").unwrap();
+    assert!(status.contains(&format!("a compaction erased it below revision {now} at 20")), "{status}");
     assert!(!stores_password(&server));
 }
 
@@ -99,41 +112,77 @@ async fn a_repeated_compaction_is_refused_as_by_etcd_and_leaves_nothing_below_it
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_automatic_compaction_keeps_history_only_in_a_store_of_kubernetes() {
-    for (last_key, is_kept) in [("/tenant/namespaces/kube-system", true), ("compact_rev_key", true), ("/b/c", false)] {
-        let server = Server::start(&["--auto-compaction-retention=1s"]).await;
-        let mut client = connect(&server).await;
-        for key in ["/a", "/a/b", last_key] {
-            put(&mut client, key, "0").await;
-        }
-        let old = replace(&mut client, "/app/key", "old", "new").await;
-        let at_old = || Some(GetOptions::new().with_revision(old));
-        eventually(async || client.get("/app/key", at_old()).await.err().ok_or("not compacted")).await;
+async fn an_automatic_compaction_keeps_the_objects_of_any_cluster_even_a_deleted_one() {
+    let server = Server::start(&["--auto-compaction-retention=1s"]).await;
+    let mut client = connect(&server).await;
+    let config = "/clusters/shop/configmaps/shop/a";
+    let old = edit(&mut client, config, "ConfigMap", "old").await;
+    let event = edit(&mut client, "/clusters/shop/events/shop/a", "Event", PASSWORD).await;
+    let plain = replace(&mut client, "/app/key", PASSWORD, "new").await;
+    server.run("del /clusters/ --prefix").unwrap();
+    let deleted = put(&mut client, "/app/later", "1").await;
+    let at_deleted = || Some(GetOptions::new().with_revision(deleted - 1));
+    eventually(async || client.get("/app/key", at_deleted()).await.err().ok_or("not compacted")).await;
 
-        assert_eq!(value_at(&server, "/app/key", old).is_some(), is_kept, "{last_key}");
+    assert_eq!(value_at(&server, config, old).unwrap(), with_text("ConfigMap", "old"));
+    assert_eq!(value_at(&server, "/clusters/shop/events/shop/a", event), None);
+    let refusal = server.run(&format!("show /app/key --at {plain}")).unwrap_err();
+    assert!(refusal.contains("only Kubernetes' objects have history"), "{refusal}");
+    assert!(!stores_password(&server));
+
+    server.run(&format!("undo --to {plain} --prefix /clusters/shop/ --yes")).unwrap();
+    assert_eq!(client.get(config, None).await.unwrap().count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nothing_takes_a_plain_key_without_history_for_one_that_did_not_exist() {
+    let server = Server::start(&[]).await;
+    let mut client = connect(&server).await;
+    edit(&mut client, CONFIG, "ConfigMap", "old").await;
+    for key in ["/app/changed", "/app/made-again", "/app/deleted", "/registry/plain/inside"] {
+        put(&mut client, key, "old").await;
+    }
+    let moment = put(&mut client, "/app/same", "old").await;
+    for key in ["/app/made-again", "/app/deleted"] {
+        client.delete(key, None).await.unwrap();
+    }
+    for key in ["/app/changed", "/app/made-again", "/registry/plain/inside"] {
+        put(&mut client, key, "new").await;
+    }
+    compact_as_apiserver(&mut client).await;
+
+    for is_swept in [false, true] {
+        if is_swept {
+            server.run("defrag").unwrap();
+        }
+        let revision = client.get("any", None).await.unwrap().header().unwrap().revision();
+        for prefix in ["/app/", "/app/deleted", "/registry/", "/"] {
+            let undo = server.run(&format!("undo --to {moment} --prefix {prefix} --changed --delete-new --yes"));
+            assert!(undo.as_ref().is_err_and(|why| why.contains("not kept")), "{prefix}: {undo:?}");
+        }
+        assert!(server.run(&format!("dump /app/ --at {moment}")).is_err());
+        assert_eq!(client.get("any", None).await.unwrap().header().unwrap().revision(), revision);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_recovery_keeps_what_an_automatic_compaction_keeps() {
-    for (key, is_kept) in [("compact_rev_key", true), ("other", false)] {
-        let mut forced = Server::start(&[]).await;
-        let mut client = connect(&forced).await;
-        put(&mut client, key, "0").await;
-        let config = replace(&mut client, CONFIG, "old", "new").await;
-        let secret = replace(&mut client, SECRET, PASSWORD, "new").await;
-        forced.kill();
+    let mut forced = Server::start(&[]).await;
+    let mut client = connect(&forced).await;
+    let config = edit(&mut client, CONFIG, "ConfigMap", "old").await;
+    let secret = edit(&mut client, SECRET, "Secret", PASSWORD).await;
+    let plain = replace(&mut client, "plain", PASSWORD, "new").await;
+    forced.kill();
 
-        let salvaged = Server::prepare(&[]);
-        sternpost("verify --salvage").arg(salvaged.data()).arg(forced.data()).run().printed();
-        forced.give(&["--force-new-cluster"]);
+    let salvaged = Server::prepare(&[]);
+    sternpost("verify --salvage").arg(salvaged.data()).arg(forced.data()).run().printed();
+    forced.give(&["--force-new-cluster"]);
 
-        for (name, mut server) in [("forced", forced), ("salvaged", salvaged)] {
-            server.start_again().await;
-            assert_eq!(value_at(&server, SECRET, secret), None, "{name} {key}");
-            assert_eq!(value_at(&server, CONFIG, config).is_some(), is_kept, "{name} {key}");
-            assert!(!stores_password(&server), "{name} {key}");
-        }
+    for (name, mut server) in [("forced", forced), ("salvaged", salvaged)] {
+        server.start_again().await;
+        assert_eq!([value_at(&server, SECRET, secret), value_at(&server, "plain", plain)], [None, None], "{name}");
+        assert!(value_at(&server, CONFIG, config).is_some(), "{name}");
+        assert!(!stores_password(&server), "{name}");
     }
 }
 
@@ -143,17 +192,19 @@ async fn no_member_keeps_the_plaintext_of_a_secret_or_of_what_encryption_has_rep
     let [leader, follower, _] = fleet.roles().await;
     let mut client = fleet.client(leader).await;
     let mut gone = Vec::new();
-    for (key, new) in [(SECRET, "new".to_owned()), ("/a/b/secrets/n/s", "new".to_owned()), (CONFIG, encrypted("1"))] {
-        gone.push((key, replace(&mut client, key, PASSWORD, &new).await));
+    for key in [SECRET, "/a/b/core/secrets/workspace/n/s"] {
+        gone.push((key, edit(&mut client, key, "Secret", PASSWORD).await));
     }
+    gone.push((CONFIG, edit(&mut client, CONFIG, "ConfigMap", PASSWORD).await));
+    put(&mut client, CONFIG, &encrypted("1")).await;
     let made_again = "/registry/example.com/widgets/shop/w";
-    gone.push((made_again, put(&mut client, made_again, PASSWORD).await));
+    gone.push((made_again, put(&mut client, made_again, &with_text("Widget", PASSWORD)).await));
     client.delete(made_again, None).await.unwrap();
     put(&mut client, made_again, &encrypted("1")).await;
 
     let mut kept = Vec::new();
     for (key, old, new) in [
-        ("/registry/pods/secrets/p", "old".to_owned(), "new".to_owned()),
+        ("/registry/pods/secrets/p", with_text("Pod", "old"), with_text("Pod", "new")),
         ("/other/secrets/shop/db", encrypted("1"), encrypted("2")),
         (CONFIG, encrypted("2"), encrypted("3")),
     ] {
@@ -167,114 +218,79 @@ async fn no_member_keeps_the_plaintext_of_a_secret_or_of_what_encryption_has_rep
     for (nth, server) in fleet.servers.iter().enumerate() {
         // A linearizable read waits until this member has applied the compaction.
         fleet.get(nth, SECRET).await;
-        for (key, at) in &gone {
-            assert_eq!(value_at(server, key, *at), None, "{key} at m{nth}");
+        // The first round comes before the sweep, and the second after it.
+        for _ in 0..2 {
+            for (key, at) in &gone {
+                assert_eq!(value_at(server, key, *at), None, "{key} at m{nth}");
+            }
+            for (key, at, old) in &kept {
+                assert_eq!(value_at(server, key, *at).as_ref(), Some(old), "{key} at m{nth}");
+            }
+            let listed = server.run("history --prefix / --all --show-secrets").unwrap();
+            assert!(!listed.contains(PASSWORD), "{listed}");
+            assert!(listed.contains(&format!("{SECRET}  changed (value not kept)")), "{listed}");
+            assert!(!stores_password(server), "m{nth}");
         }
-        for (key, at, old) in &kept {
-            assert_eq!(value_at(server, key, *at).as_ref(), Some(old), "{key} at m{nth}");
-        }
-        assert!(!stores_password(server), "m{nth}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn plaintext_that_was_kept_goes_at_the_next_compaction_and_the_log_says_so_once() {
+async fn plaintext_that_was_kept_goes_at_the_next_compaction() {
     let mut server = Server::start(&["--history-retention=24h", "--history-plaintext-secrets"]).await;
     let mut client = connect(&server).await;
-    let secret = replace(&mut client, SECRET, PASSWORD, "new").await;
+    let secret = edit(&mut client, SECRET, "Secret", PASSWORD).await;
     let config = replace(&mut client, CONFIG, "old", "new").await;
     client.compact(config + 1, None).await.unwrap();
+    assert!(stores_password(&server));
     server.kill();
     server.take_back("--history-plaintext-secrets");
     server.start_again().await;
-    assert_eq!(value_at(&server, SECRET, secret).unwrap(), PASSWORD);
+    assert_eq!(value_at(&server, SECRET, secret).unwrap(), with_text("Secret", PASSWORD));
 
     let mut client = connect(&server).await;
     for _ in 0..3 {
         // The compaction is at the very revision that replaces the Secret.
-        let later = replace(&mut client, SECRET, PASSWORD, "new").await;
+        let later = edit(&mut client, SECRET, "Secret", PASSWORD).await;
         client.compact(later + 1, None).await.unwrap();
         assert_eq!([secret, later].map(|at| value_at(&server, SECRET, at)), [None, None]);
     }
+    server.kill();
+    server.start_again().await;
+    assert_eq!(value_at(&server, SECRET, secret), None);
     assert_eq!(value_at(&server, CONFIG, config).unwrap(), "old");
     assert!(!stores_password(&server));
-
-    server.terminate();
-    server.wait().await;
-    let log = server.log();
-    let lines: Vec<_> = log.lines().filter(|line| line.contains("kept history with plaintext")).collect();
-    assert!(matches!(lines[..], [line] if line.contains("/registry/secrets/")), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn plaintext_that_only_one_member_has_kept_goes_although_another_gets_the_compaction() {
-    for is_down in [false, true] {
-        // The first flag keeps Secrets as 0.8.0 does. The second drops a member's history, as a lack of space does.
-        let flags = ["--history-plaintext-secrets", "--history-retention=0"];
-        let mut fleet = Fleet::default();
-        for arguments in [&flags[..], &flags[..], &flags[..1]] {
-            fleet.prepare("http", arguments).await;
-        }
-        fleet.start_initial_members().await;
-        fleet.roles().await;
-        let mut client = fleet.client(2).await;
-        let secret = replace(&mut client, SECRET, PASSWORD, "new").await;
-        let config = replace(&mut client, CONFIG, "old", "new").await;
-        compact_as_apiserver(&mut client).await;
-        for nth in 0..3 {
-            fleet.get(nth, SECRET).await;
-            assert_eq!(stores_password(&fleet.servers[nth]), nth == 2, "m{nth}");
-        }
+async fn each_member_applies_its_own_rule_also_to_a_compaction_that_it_missed() {
+    let mut fleet = Fleet::default();
+    for arguments in [&["--history-plaintext-secrets"][..], &["--history-retention=0"], &[]] {
+        fleet.prepare("http", arguments).await;
+    }
+    fleet.start_initial_members().await;
+    fleet.roles().await;
+    let mut client = fleet.client(0).await;
+    let secret = edit(&mut client, SECRET, "Secret", PASSWORD).await;
+    let config = edit(&mut client, CONFIG, "ConfigMap", "old").await;
+    fleet.get(2, SECRET).await;
+    fleet.stop(2).await;
+    fleet.put(0, "later", "1").await;
+    compact_as_apiserver(&mut client).await;
+    fleet.start(&[2]).await;
 
-        for server in &mut fleet.servers {
-            server.kill();
-            flags.iter().for_each(|flag| server.take_back(flag));
-        }
-        fleet.start(&[0, 1, 2]).await;
-        fleet.get(2, SECRET).await;
-        assert_eq!(value_at(&fleet.servers[2], SECRET, secret).as_deref(), Some(PASSWORD));
-
-        if is_down {
-            fleet.stop(2).await;
-        }
-        fleet.put(0, "later", "1").await;
-        compact_as_apiserver(&mut fleet.client(0).await).await;
-        if is_down {
-            fleet.start(&[2]).await;
-        }
-
-        fleet.servers[2].await_line("kept history with plaintext").await;
-        let keeper = &fleet.servers[2];
-        assert_eq!(value_at(keeper, SECRET, secret), None, "{is_down}");
-        assert_eq!(value_at(keeper, CONFIG, config).unwrap(), "old");
-        assert!(!stores_password(keeper));
+    for (nth, server) in fleet.servers.iter().enumerate() {
+        fleet.get(nth, SECRET).await;
+        assert_eq!(value_at(server, SECRET, secret).is_some(), nth == 0, "m{nth}");
+        assert_eq!(value_at(server, CONFIG, config).is_some(), nth != 1, "m{nth}");
+        assert_eq!(stores_password(server), nth == 0, "m{nth}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_gap_in_a_part_of_the_folder_spares_no_plaintext() {
-    let mut server = Server::start(&["--history-plaintext-secrets"]).await;
-    let mut client = connect(&server).await;
-    let secret = replace(&mut client, SECRET, PASSWORD, "new").await;
-    compact_as_apiserver(&mut client).await;
-    replace(&mut client, "/registry/secrets/", "old", "new").await;
-    server.run("forget /registry/secrets/").unwrap();
-    server.kill();
-    server.take_back("--history-plaintext-secrets");
-    server.start_again().await;
-    assert_eq!(value_at(&server, SECRET, secret).unwrap(), PASSWORD);
-
-    let mut client = connect(&server).await;
-    put(&mut client, "later", "1").await;
-    compact_as_apiserver(&mut client).await;
-    assert_eq!(value_at(&server, SECRET, secret), None);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_undo_that_may_lack_keys_names_their_folder_and_fails() {
+async fn an_undo_names_exactly_the_keys_that_it_lacks_and_fails() {
     let keeps_secrets = "--history-plaintext-secrets";
     for (flag, forgotten, lacking) in [
-        ("--history-skip=", None, Some("/registry/secrets/")),
+        ("--history-skip=", None, Some(SECRET)),
         ("--history-skip=/registry/secrets/", None, Some("/registry/secrets/")),
         (keeps_secrets, Some(SECRET), Some(SECRET)),
         (keeps_secrets, Some("--prefix /registry/secrets/other/"), None),
@@ -290,7 +306,7 @@ async fn an_undo_that_may_lack_keys_names_their_folder_and_fails() {
         let terminating = json!({"name": "shop", "uid": "shop", "deletionTimestamp": "2027-01-01T00:00:00Z"});
         let terminating = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": terminating});
         put(&mut client, NAMESPACE, &terminating.to_string()).await;
-        replace(&mut client, "/registry/secrets/other/s", "old", "new").await;
+        edit(&mut client, "/registry/secrets/other/s", "Secret", "old").await;
         for key in [SECRET, CONFIG, NAMESPACE] {
             client.delete(key, None).await.unwrap();
         }
@@ -303,6 +319,7 @@ async fn an_undo_that_may_lack_keys_names_their_folder_and_fails() {
         let undo = server.client_command("undo ns/shop --yes --no-wait").run();
         let printed = format!("{}{}", undo.stdout, undo.stderr);
         assert_eq!(undo.status.code(), Some(i32::from(lacking.is_some())), "{flag} {forgotten:?}: {printed}");
+        assert!(!printed.contains("/other/"), "{printed}");
         if let Some(lacking) = lacking {
             assert!(undo.stderr.contains(lacking) && undo.stderr.contains("--backup"), "{printed}");
         }

@@ -227,3 +227,47 @@ async fn top_counts_the_members_of_an_older_release() {
         await_table(&upgrade.fleet, asked, &[0, 1], &["/read/at-m0/", "/read/at-m1/"]).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn kept_history_lasts_through_a_rolling_upgrade_and_plaintext_does_not() {
+    use super::compactions::{self, compact_as_apiserver, edit, stores_password, value_at};
+
+    let Some(mut upgrade) = Upgrade::begin().await else { return };
+    let mut configs = Vec::new();
+    let mut secrets = Vec::new();
+    let mut upgraded = BTreeSet::new();
+    for (number, step) in STEPS.into_iter().enumerate() {
+        upgrade.take(step, None).await;
+        match step {
+            UpgradeStep::Restart(nth, Release::This) | UpgradeStep::KillAndStart(nth, Release::This) => {
+                upgraded.insert(nth)
+            }
+            UpgradeStep::KillAndStart(nth, Release::Older) => upgraded.remove(&nth),
+            _ => false,
+        };
+
+        // The older release does not know the second shape of a Secret's key.
+        upgrade.fleet.put(number % 3, "ready", "1").await;
+        let mut client = upgrade.fleet.client(number % 3).await;
+        configs.push(edit(&mut client, "/registry/configmaps/shop/a", "ConfigMap", "old").await);
+        for key in ["/registry/secrets/shop/a", "/registry/core/secrets/root/shop/a"] {
+            secrets.push((key, edit(&mut client, key, "Secret", compactions::PASSWORD).await));
+        }
+        compact_as_apiserver(&mut client).await;
+
+        for nth in upgraded.iter().copied() {
+            let server = &upgrade.fleet.servers[nth];
+            upgrade.fleet.get(nth, "ready").await;
+            assert!(secrets.iter().all(|(key, at)| value_at(server, key, *at).is_none()), "{step:?} at m{nth}");
+            assert!(configs.iter().all(|at| value_at(server, "/registry/configmaps/shop/a", *at).is_some()));
+            assert!(!stores_password(server), "{step:?} at m{nth}");
+        }
+    }
+
+    upgrade.fleet.stop(0).await;
+    let refusing = &mut upgrade.fleet.servers[0];
+    refusing.program.clone_from(&upgrade.older);
+    refusing.spawn();
+    assert!(!refusing.wait().await.success());
+    assert!(["log version 2", "version-rule"].iter().any(|name| refusing.log().contains(name)), "{}", refusing.log());
+}

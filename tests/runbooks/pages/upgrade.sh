@@ -1,4 +1,4 @@
-# docs/operate/upgrade.md. The cluster begins with 0.8.0, is upgraded, and goes back.
+# docs/operate/upgrade.md. The cluster begins with 0.9.0, is upgraded, and goes back.
 # shellcheck shell=bash
 
 try_on_a_copy() {
@@ -22,7 +22,7 @@ upgrade_each_member() {
     check_writes
 }
 
-link_releases 0.8.0
+link_releases 0.9.0
 make_certificates
 connect https://10.0.0.1:2379
 start_cluster old
@@ -30,7 +30,7 @@ start_writer
 try_on_a_copy
 upgrade_each_member
 
-# Back to 0.8.0
+# Back to 0.9.0
 for name in a b c; do
     stop $name
     start old $name

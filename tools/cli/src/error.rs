@@ -53,6 +53,11 @@ pub(crate) enum CommandError {
          --backup or --snapshot, or choose a later moment or another prefix"
     )]
     HistoryGap { keys: String, begins: i64 },
+    #[error(
+        "the value of {0} at that moment is not kept, so the dump would lack it; read the moment with --backup or \
+         --snapshot, or choose a later moment or another prefix"
+    )]
+    ValueNotKept(String),
     #[error("the snapshot ends earlier, at {0}; leave out --at to read that state")]
     AfterSnapshot(String),
     #[error("a snapshot of etcd has no times; give --at a revision, or leave it out")]

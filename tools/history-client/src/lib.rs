@@ -35,7 +35,7 @@ pub use history::nearby::NearbyChanges;
 pub use history::revision_set::{RevisionSet, RevisionSetError};
 pub use history::selection::{HistoryExtent, KeySelection};
 pub use history::story::{ChangeStory, is_secret};
-pub use rpc_state::registry::{KubeRegistry, resource_name};
+pub use objects::keys::{KubeRegistry, resource_name};
 pub use rpc_wire::pb::sternpost::v1 as pb;
 pub use undo::key_action::UndoPlan;
 pub use undo::last_change::{LastChange, LastChangeKind};

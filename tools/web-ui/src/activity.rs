@@ -54,8 +54,7 @@ pub(super) async fn marks(
             newest_first: true,
             keys_only: true,
             in_order,
-            deletions_only: false,
-            marks_corrupt: false,
+            ..Default::default()
         };
         let mut versions = client.versions(request).await?;
         let mut read = 0;

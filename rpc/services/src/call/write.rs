@@ -11,7 +11,6 @@ use rpc_net::audit::{AuditRecorder, CallFacts};
 use rpc_wire::pb::etcdserverpb::ResponseHeader;
 use rpc_wire::status;
 use storage::access::Judged;
-use storage::upkeep::{CompactionCause, CompactionPlan};
 use storage::wal::DirectoryLoss;
 use storage::{
     Committed, DeleteRange, DeleteRangeReply, Error, LeaseGrantReply, OnBehalf, Pending, Put, PutReply, Revision,
@@ -79,20 +78,20 @@ impl Call {
         outcome
     }
 
-    /// Decides what a compaction keeps. That reads many changes, so it does not count for the timeout of the write.
-    pub(crate) async fn plan_compaction(
-        &self,
-        revision: Revision,
-        cause: CompactionCause,
-    ) -> Result<CompactionPlan, Status> {
+    /// True if a client's compaction at `revision` leaves kept history.
+    pub(crate) async fn keeps_history(&self, revision: Revision) -> Result<bool, Status> {
+        if self.context.config.always_keeps_history {
+            return Ok(true);
+        }
+
         // An apiserver may have announced its compaction through another member.
         let caught_up = self.context.config.node.in_time(self.context.keyspace.replica().caught_up()).await;
         caught_up.map_err(|error| self.write_failure(&error))?;
 
-        let plan = self.context.read_blocking(move |context, permit| {
-            Ok(context.keyspace.server().plan_compaction(revision, cause, permit)?)
+        let is_announced = self.context.read_blocking(move |context, _| {
+            Ok(crate::routine::is_announced(&context.keyspace.server().uneven_history(), revision)?)
         });
-        plan.await
+        is_announced.await
     }
 
     /// Commits one of the small transactions that a lock or an election consists of.

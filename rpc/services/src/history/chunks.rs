@@ -10,7 +10,7 @@ use prost::Message;
 use storage::{Error, HistoryView, Key, KeyRange, PastVersion, ReadPermit, Revision, RevisionPair};
 
 use super::skip_scan::NamespaceScan;
-use super::values::{self, ChangeSide, OnCorruption};
+use super::values::{ChangeSide, OnUnreadable, last_put};
 use super::{moment, pb};
 
 /// A chunk ends at this size, or after this many keys were looked at.
@@ -74,8 +74,8 @@ impl GrowingChunk {
 
 #[derive(Clone, Copy)]
 pub(super) enum WalkKind {
-    Range { keys_only: bool, with_deleted: bool },
-    Differences { older: Revision, backwards: bool, on_corruption: OnCorruption },
+    Range { keys_only: bool, with_deleted: bool, on_unreadable: OnUnreadable },
+    Differences { older: Revision, backwards: bool, on_unreadable: OnUnreadable },
 }
 
 /// Walks the keys at a revision.
@@ -97,15 +97,23 @@ impl KeyWalk {
         Ok(match self.kind {
             WalkKind::Range { with_deleted, .. } if found.is_deletion() => with_deleted.then(Default::default),
             WalkKind::Range { keys_only: true, .. } => Some([None, Some(found)].map(ChangeSide::without_value)),
-            WalkKind::Range { .. } => Some([ChangeSide::default(), OnCorruption::Fail.fetch(view, Some(found))?]),
+            WalkKind::Range { on_unreadable, .. } => {
+                Some([ChangeSide::default(), on_unreadable.fetch(view, Some(found))?])
+            }
             WalkKind::Differences { older, .. } if found.place().main <= older => None,
-            WalkKind::Differences { older, backwards, on_corruption } => {
+            WalkKind::Differences { older, backwards, on_unreadable } => {
                 let old = view.get(found.key(), RevisionPair::last_of(older))?;
                 if old.is_none() && older < view.oldest_retained_of(found.key()) {
                     return Ok(None);
                 }
-                let old = on_corruption.fetch(view, old.as_ref())?;
-                let new = on_corruption.fetch(view, Some(found))?;
+                let old = match old {
+                    None => match last_put(view, found)? {
+                        Some(later) => ChangeSide::unfound(view, older, &later)?,
+                        None => ChangeSide::default(),
+                    },
+                    old => on_unreadable.fetch(view, old.as_ref())?,
+                };
+                let new = on_unreadable.fetch(view, Some(found))?;
                 (old != new).then_some(if backwards { [new, old] } else { [old, new] })
             }
         })
@@ -136,8 +144,11 @@ impl ChangeChunks for KeyWalk {
                 self.step_keys = nth;
                 break;
             }
+            let (WalkKind::Range { on_unreadable, .. } | WalkKind::Differences { on_unreadable, .. }) = self.kind;
             if let Some(sides) = self.sides(view, found)? {
-                chunk.push(values::change(key, sides), permit)?;
+                // A list of keys that lacks one would pass for a whole list.
+                let not_kept = Error::Compacted { asked: self.at.0, compacted: view.current().0 };
+                chunk.push(on_unreadable.change(key, sides).ok_or(not_kept)?, permit)?;
             }
         }
         Ok(Some(chunk.changes))
@@ -163,7 +174,7 @@ pub(super) struct VersionWalk {
     newest_first: bool,
     deletions_only: bool,
     keys_only: bool,
-    on_corruption: OnCorruption,
+    on_unreadable: OnUnreadable,
     left: u64,
 }
 
@@ -210,7 +221,7 @@ impl VersionWalk {
             newest_first: request.newest_first,
             deletions_only: request.deletions_only,
             keys_only: request.keys_only,
-            on_corruption: OnCorruption::asked(request.marks_corrupt),
+            on_unreadable: OnUnreadable::asked(request.marks_corrupt, request.marks_not_kept),
             left: if request.limit == 0 { u64::MAX } else { request.limit },
         }
     }
@@ -281,15 +292,13 @@ impl VersionWalk {
             if self.keys_only {
                 Ok(ChangeSide::without_value(version))
             } else {
-                self.on_corruption.fetch(view, version)
+                self.on_unreadable.fetch(view, version)
             }
         };
         let previous = view.get(&key, RevisionPair::last_of(Revision(at.main.0 - 1)))?;
-        Ok(Some(pb::Change {
-            moment: Some(moment(view, at.main)?),
-            is_made_again,
-            ..values::change(key, [side(previous.as_ref())?, side(Some(&version))?])
-        }))
+        let moment = Some(moment(view, at.main)?);
+        let change = self.on_unreadable.change(key, [side(previous.as_ref())?, side(Some(&version))?]);
+        Ok(change.map(|change| pb::Change { moment, is_made_again, ..change }))
     }
 }
 
@@ -401,7 +410,11 @@ mod tests {
             }
             assert!(found.into_iter().eq(paths.iter().map(|path| key(path).bytes().clone())));
         };
-        check(&mut KeyWalk::new(&keys, written, WalkKind::Range { keys_only: false, with_deleted: false }));
+        check(&mut KeyWalk::new(
+            &keys,
+            written,
+            WalkKind::Range { keys_only: false, with_deleted: false, on_unreadable: OnUnreadable::Fail },
+        ));
         for in_order in [false, true] {
             let request = pb::VersionsRequest { in_order, ..Default::default() };
             check(&mut VersionWalk::new(&request, written));
@@ -429,7 +442,7 @@ mod tests {
             changed.reverse();
             assert_eq!(changed, [&OWN[..], &["a.io/ws/shop/a"]].concat());
 
-            let kind = WalkKind::Range { keys_only: true, with_deleted: true };
+            let kind = WalkKind::Range { keys_only: true, with_deleted: true, on_unreadable: OnUnreadable::Fail };
             let (known, chunks, _) = run(&keyspace, KeyWalk::new(&keys, now, kind), &keys);
             assert_eq!(known.len(), OWN.len());
             keyspace.flush().unwrap();

@@ -2,6 +2,7 @@
 
 mod chunks;
 mod level;
+mod other_keys;
 mod skip_scan;
 mod values;
 
@@ -13,7 +14,6 @@ use rpc_wire::pb::sternpost::v1 as pb;
 use rpc_wire::pb::sternpost::v1::history_server::History;
 use rpc_wire::pb::sternpost::v1::resolve_request::When;
 use rpc_wire::{message_stream, status};
-use storage::upkeep::CompactionCause;
 use storage::{Error, HistoryView, KeyRange, Keyspace, RangeEnd, ReadPermit, Revision};
 use tonic::{Request, Response, Status};
 use tracing::info;
@@ -22,7 +22,7 @@ use crate::call::Call;
 use crate::context::{Answered, Context};
 pub(crate) use chunks::KeyFilter;
 use chunks::{ChangeChunks, KeyWalk, VersionWalk, WalkKind};
-use values::OnCorruption;
+use values::OnUnreadable;
 
 type ChangeStream = BoxStream<'static, Result<pb::Changes, Status>>;
 
@@ -49,9 +49,9 @@ impl History for HistoryService {
         let now_ms = self.0.keyspace.server().wall_ms();
         // A caller that asks for no gaps must not be led below one.
         let view_of = if range.is_some() { uneven_history } else { Keyspace::history };
-        let read = self.read_in(view_of, move |view, _| match undated(view, &request, now_ms)? {
+        let read = self.read_in(view_of, move |view, permit| match undated(view, &request, now_ms)? {
             Some(refusal) => Ok(Err(refusal)),
-            None => resolve(view, &request, range.as_ref(), now_ms).map(Ok),
+            None => resolve(view, &request, range.as_ref(), now_ms, permit).map(Ok),
         });
         read.await?.map(Response::new)
     }
@@ -63,8 +63,10 @@ impl History for HistoryService {
 
     async fn range(&self, request: Request<pb::RangeRequest>) -> Answered<ChangeStream> {
         let (call, (keys, request)) = self.0.begin(request).await?;
-        let pb::RangeRequest { revision, keys_only, with_deleted, .. } = request;
-        let walk = KeyWalk::new(&keys, self.revision(revision), WalkKind::Range { keys_only, with_deleted });
+        let pb::RangeRequest { revision, keys_only, with_deleted, marks_not_kept, .. } = request;
+        let kind =
+            WalkKind::Range { keys_only, with_deleted, on_unreadable: OnUnreadable::asked(false, marks_not_kept) };
+        let walk = KeyWalk::new(&keys, self.revision(revision), kind);
         self.stream(&call, keys, walk).await
     }
 
@@ -77,7 +79,7 @@ impl History for HistoryService {
             WalkKind::Differences {
                 older: from.min(to),
                 backwards: from > to,
-                on_corruption: OnCorruption::asked(request.marks_corrupt),
+                on_unreadable: OnUnreadable::asked(request.marks_corrupt, request.marks_not_kept),
             },
         );
         self.stream(&call, keys, walk).await
@@ -99,8 +101,7 @@ impl History for HistoryService {
         let (last, range) = self.read(|view, permit| Ok((view.last_replaced(&range, permit)?, range))).await?;
         let keyspace = &self.0.keyspace;
         let compacted = last.filter(|last| *last > keyspace.status().compacted).unwrap_or_default().0;
-        let plan = call.plan_compaction(last.unwrap_or(Revision(-1)), CompactionCause::Forget(range)).await?;
-        let begins = call.write(|keyspace| keyspace.compact(plan)).await?;
+        let begins = call.write(|keyspace| keyspace.forget(range, last.unwrap_or(Revision(-1)))).await?;
         call.audit(|facts| facts.revision = Some(keyspace.revision()));
         info!(revision = %begins, "forgot the old versions of a range");
 
@@ -150,6 +151,9 @@ impl HistoryService {
         let reading = self.0.read_blocking(move |context, permit| {
             let view = view_of(&context.keyspace);
             match read(&view, permit) {
+                Err(Error::Compacted { asked, .. }) if asked >= view.oldest_retained().0 => {
+                    Err(status::value_not_kept().into())
+                }
                 Err(Error::Compacted { .. }) => {
                     Err(status::below_oldest_retained(moment(&view, view.oldest_retained())?).into())
                 }
@@ -202,6 +206,7 @@ fn resolve(
     request: &pb::ResolveRequest,
     range: Option<&KeyRange>,
     now_ms: u64,
+    permit: &dyn ReadPermit,
 ) -> Result<pb::ResolveResponse, Error> {
     let oldest_retained = moment(view, view.oldest_retained())?;
     let now = pb::Moment { revision: view.current().0, time_ms: now_ms };
@@ -218,7 +223,7 @@ fn resolve(
     view.check(Revision(asked.revision))?;
     // A gap may begin at a key that the caller must not see.
     let gaps = range.into_iter().flat_map(|range| {
-        view.gaps(range).cloned().chain(view.cluster_gap(range.start.bytes())).map(|gap| {
+        view.gaps(range).map(|gap| {
             Ok(pb::Gap {
                 key: gap.range.start.bytes().max(range.start.bytes()).clone(),
                 is_single_key: gap.range.end == RangeEnd::SingleKey || range.end == RangeEnd::SingleKey,
@@ -226,15 +231,30 @@ fn resolve(
                 is_busy: gap.is_evicted(),
                 keeps_deletions: gap.keeps_deletions(),
                 begins_ms: if gap.is_evicted() { moment(view, gap.begins)?.time_ms } else { 0 },
+                is_of_other_keys: false,
             })
         })
     });
+    let mut gaps: Vec<pb::Gap> = gaps.collect::<Result<_, Error>>()?;
+    if let Some(range) = range
+        && view.selective_below() > view.oldest_retained()
+        && other_keys::may_have_other_keys(view, range, permit)?
+    {
+        gaps.push(pb::Gap {
+            key: range.start.bytes().clone(),
+            is_single_key: range.end == RangeEnd::SingleKey,
+            begins: view.selective_below().0,
+            is_of_other_keys: true,
+            ..pb::Gap::default()
+        });
+    }
+
     let (bytes, bytes_max) = view.bytes();
     Ok(pb::ResolveResponse {
         asked: Some(asked),
         floor: Some(oldest_retained),
         now: Some(now),
-        gaps: gaps.collect::<Result<_, Error>>()?,
+        gaps,
         bytes,
         bytes_max,
         quiet_floor: Some(moment(view, view.oldest_retained_if_quiet())?),

@@ -4,7 +4,7 @@
 //! how far to jump. Only keys that cannot be in the namespace are skipped, whichever keys exist.
 
 use bytes::Bytes;
-use rpc_state::registry::{KubeRegistry, NAMESPACES};
+use objects::keys::{KubeRegistry, NAMESPACES};
 use storage::{Error, HistoryView, Key, KeyRange, RangeEnd, ReadPermit};
 
 /// A folder takes up to three seeks, and each key that is no object's takes one. Then the rest is read whole.

@@ -71,6 +71,7 @@ impl Overview {
         } else {
             (space.used_bytes, space.history_bytes + space.compacted_bytes)
         };
+        let erasure = self.context.keyspace.history().erasure();
         let other_bytes = used_bytes.saturating_sub(history_bytes);
         pb::OverviewSpace {
             used_bytes,
@@ -81,6 +82,8 @@ impl Overview {
             is_counted: space.is_all_live,
             history_bytes,
             history_retention_ms: milliseconds(retention),
+            history_erased_ms: erasure.map_or(0, |erasure| erasure.time_ms),
+            history_erased_below: erasure.map_or(0, |erasure| erasure.below.0),
             full_store,
         }
     }

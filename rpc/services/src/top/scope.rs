@@ -1,7 +1,7 @@
 //! The keys that a table is about, and the group that each of them belongs to.
 
 use bytes::Bytes;
-use rpc_state::registry::{KubeRegistry, folder_of_key, resource_name};
+use objects::keys::{KubeRegistry, folder_of_key, resource_name};
 use rpc_state::traffic::KeySpan;
 use storage::{Key, KeyRange};
 

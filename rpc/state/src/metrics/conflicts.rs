@@ -8,7 +8,7 @@ use prometheus::proto::MetricFamily;
 use prometheus::{IntCounterVec, Opts};
 
 use super::built_in_types;
-use crate::registry::resource_name;
+use objects::keys::resource_name;
 
 /// The label of every key that is no object of a built-in type.
 const OTHER: &str = "(other)";

@@ -19,6 +19,7 @@ const VERSIONS: [&str; 2] = ["replaced", "deleted"];
 pub struct SpaceMetrics {
     early_compactions: IntCounter,
     dropped_bytes: IntCounterVec,
+    gap_joins: IntCounter,
     full_store: Mutex<Option<FullStore>>,
     /// Counts the refused writes that have asked for `full_store` to be renewed.
     questions: watch::Sender<u64>,
@@ -74,12 +75,16 @@ impl SpaceMetrics {
             IntCounterVec::new(Opts::new("sternpost_history_dropped_bytes_total", help), &["cause", "versions"]),
         );
 
+        let help = "Prefixes that lost their kept history because too many keys in them were forgotten.";
+        let gap_joins = register(registry, IntCounter::new("sternpost_history_gap_joins_total", help));
+
         for cause in CAUSES {
             VERSIONS.iter().for_each(|versions| drop(dropped_bytes.with_label_values(&[cause, versions])));
         }
         SpaceMetrics {
             early_compactions,
             dropped_bytes,
+            gap_joins,
             full_store: Mutex::default(),
             questions: watch::Sender::default(),
             answered: watch::Sender::default(),
@@ -96,13 +101,15 @@ impl SpaceMetrics {
         let keys = range_text(&loss.range);
         let HistoryLoss { below, bytes, .. } = loss;
         if loss.cause == LossCause::Compaction {
-            return info!(%below, "a compaction dropped the kept history; with --history-retention, every compaction keeps it");
-        }
-        if loss.cause == LossCause::Plaintext {
-            return info!(
-                %keys, %below,
-                "compactions drop kept history with plaintext: Secrets that are not encrypted, and values that encryption at rest has replaced"
+            return warn!(
+                %below,
+                "a compaction dropped the kept history, so undo cannot reach below it; no apiserver had announced it, \
+                 as with `etcdctl compact` or etcd-defrag; with --history-retention, every compaction keeps history"
             );
+        }
+        if loss.cause == LossCause::Join {
+            self.gap_joins.inc();
+            return warn!(%keys, %below, "too many keys were forgotten one by one, so their common prefix lost its kept history");
         }
 
         let [limit, write] = CAUSES;

@@ -150,6 +150,15 @@ pub fn below_oldest_retained(oldest_retained: Moment) -> Status {
     status
 }
 
+/// A read of kept history that needs a value which a compaction has dropped.
+pub fn value_not_kept() -> Status {
+    Status::out_of_range(
+        "value not kept: a compaction drops the old values of Secrets in plaintext, unless the server has \
+         --history-plaintext-secrets, and of keys that are no Kubernetes objects, unless it has --history-retention; \
+         a backup may have it",
+    )
+}
+
 /// The oldest retained revision that such a status names.
 pub fn oldest_retained_in(status: &Status) -> Option<Moment> {
     Moment::decode(status.metadata().get_bin(OLDEST_RETAINED)?.to_bytes().ok()?).ok()

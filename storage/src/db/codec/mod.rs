@@ -37,36 +37,11 @@ pub(crate) use decoder::decode;
 pub(crate) use dictionary::DICTIONARY;
 pub(crate) use encoder::{Context, encode};
 
-use crate::model::fields::Fields;
-
 /// Longer values are not encoded. That bounds the memory that a wrong length can make the decoder take.
 pub(crate) const VALUE_BYTES_MAX: usize = 16 << 20;
 
-pub(crate) const COPY_BYTES_MIN: usize = 4;
+const COPY_BYTES_MIN: usize = 4;
 /// The four bits of a length that goes on in a varint.
 const LONG: usize = 15;
 /// The bit of a distance that goes on in a varint.
 const FAR: usize = 1 << 15;
-
-/// How an encoded value begins.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Beginning<'a> {
-    Literals(&'a [u8]),
-    /// With `COPY_BYTES_MIN` or more bytes, from so far before the end of its context.
-    Copy(usize),
-}
-
-/// Reads only the first step. `None` if that is corrupt, or copies from far away.
-pub(crate) fn beginning(steps: &[u8]) -> Option<Beginning<'_>> {
-    let mut steps = Fields::new("history", steps);
-    let literals = usize::from(steps.u8().ok()? >> 4);
-    if literals == LONG {
-        steps.varint().ok()?;
-    }
-    if literals > 0 {
-        return steps.rest().get(..literals).map(Beginning::Literals);
-    }
-
-    let distance = usize::from(u16::from_le_bytes(steps.array().ok()?));
-    if distance < FAR { Some(Beginning::Copy(distance)) } else { None }
-}

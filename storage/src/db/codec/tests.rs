@@ -133,19 +133,3 @@ fn a_delta_is_little_more_than_the_changed_bytes() {
     let steps = encode(&value, &Context::of_version(&next), value.len()).unwrap();
     assert!(steps.len() <= 60 + 30, "{}", steps.len());
 }
-
-#[test]
-fn the_first_step_tells_how_a_value_begins() {
-    for seed in 0..400 {
-        let (value, context, steps) = encoded(seed);
-        let first = match beginning(&steps) {
-            Some(Beginning::Literals(literals)) => literals,
-            Some(Beginning::Copy(distance)) => &context[context.len() - distance..][..COPY_BYTES_MIN],
-            None => {
-                assert!(value.is_empty() || context.len() >= FAR, "seed {seed}");
-                continue;
-            }
-        };
-        assert!(value.starts_with(first), "seed {seed}");
-    }
-}

@@ -5,12 +5,14 @@
 //! ```text
 //! first chunk  254 · format u32 · names of the features, as in `schema/features.rs`        (only with format 7)
 //! chunk        table u8 · per row: key length u64 · key · row length u64 · row
+//! rule chunk   253 · the row of `schema/rule_progress.rs`                                  (only with `version-rule`)
 //! last chunk   255 · format u32 · applied · cursor · per table: rows u64 · sum of checksums u64 · kept history, if any
 //! ```
 //!
 //! The format is the lowest that announces the features, because a receiver of 0.8.0 computes that number and compares
 //! it. The features come first, so that a receiver refuses an unknown one by its name before it meets its rows.
 
+use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -19,7 +21,7 @@ use super::inlining::Inlining;
 use crate::db::schema::features::{NAMED_FORMAT, StoredFormat};
 use crate::db::schema::meta::{Meta, push_applied, read_applied};
 use crate::db::schema::tables::TableId;
-use crate::db::{DbReader, Feature, KeptHistory};
+use crate::db::{DbReader, Feature, KeptHistory, RuleProgress};
 use crate::fs::FileSystem;
 use crate::model::error::Error;
 use crate::model::fields::Fields;
@@ -28,6 +30,7 @@ use crate::model::types::{Position, Revision, RevisionPair};
 const CHUNK_BYTES: usize = 1 << 20;
 /// The receiver only appends, so a larger cache would cost time and save no read.
 const RECEIVER_CACHE_BYTES: usize = 64 << 20;
+const RULE: u8 = 253;
 const FEATURES: u8 = 254;
 const LAST: u8 = 255;
 /// The least format in a last chunk. A receiver expects it whatever the state contains.
@@ -40,8 +43,8 @@ pub struct StatePieces {
     /// The `meta` of the rows before `inlining`.
     meta: Meta,
     inlining: Inlining,
-    /// The chunk with the features, if the format has one and it is not sent yet.
-    first: Option<Vec<u8>>,
+    /// The chunks that precede the rows, and are not sent yet.
+    first: VecDeque<Vec<u8>>,
     /// The number of the table, and the key at which the last chunk stopped; `None` after the end.
     next: Option<(usize, Vec<u8>)>,
 }
@@ -52,7 +55,15 @@ impl StatePieces {
         let features = reader.meta.features.with(Feature::KeptIndex, false);
         let meta = inlining.meta_of_copy(Meta { features, ..reader.meta });
         let next = Some((0, Vec::new()));
-        StatePieces { reader, meta, inlining, first: first_chunk(&meta), next }
+        let mut first = VecDeque::from_iter(first_chunk(&meta));
+        if features.has(Feature::VersionRule)
+            && let Some(progress) = reader.kept().and_then(|kept| kept.rule)
+        {
+            let mut chunk = vec![RULE];
+            progress.encode(&mut chunk);
+            first.push_back(chunk);
+        }
+        StatePieces { reader, meta, inlining, first, next }
     }
 
     /// Fills a chunk with the rows after the key `behind`. Returns the key of its last row, unless the table ends.
@@ -81,7 +92,7 @@ impl Iterator for StatePieces {
     type Item = Result<Vec<u8>, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if let Some(chunk) = self.first.take() {
+        if let Some(chunk) = self.first.pop_front() {
             return Some(Ok(chunk));
         }
         let (number, behind) = self.next.take()?;
@@ -134,6 +145,7 @@ pub(crate) fn receive(
 ) -> Result<Position, Error> {
     const LOCATION: &str = "the state of another member";
     let mut builder = Builder::create(fs, file, cache_bytes.min(RECEIVER_CACHE_BYTES))?;
+    let mut rule = RuleProgress::default();
     for chunk in chunks {
         let chunk = chunk?;
         let mut fields = Fields::new(LOCATION, chunk.as_ref());
@@ -143,15 +155,20 @@ pub(crate) fn receive(
             builder.take_features(format.features(&format!("receiving {LOCATION}"))?);
             continue;
         }
+        if kind == RULE {
+            rule = RuleProgress::decode(&mut fields)?;
+            continue;
+        }
         let Some(table) = TableId::ALL.get(usize::from(kind)) else {
             let _format = fields.u32()?;
             let applied = read_applied(&mut fields)?;
             let cursor = RevisionPair { main: Revision(fields.i64()?), sub: fields.i64()? };
             let _sums = fields.take(16 * TableId::ALL.len() as u64)?;
-            builder.kept = (!fields.is_empty()).then(|| KeptHistory::decode(&mut fields)).transpose()?;
+            if !fields.is_empty() {
+                builder.kept.insert(KeptHistory::decode(&mut fields)?).rule = Some(rule);
+            }
             let db = builder.finish(applied, cursor)?;
-            let reader = db.reader()?;
-            let is_whole = last_chunk(&reader.meta, reader.kept()) == chunk.as_ref();
+            let is_whole = chunk.as_ref().starts_with(&last_chunk(&db.reader()?.meta, None));
             db.halt();
             return is_whole
                 .then_some(applied.position)

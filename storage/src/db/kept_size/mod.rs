@@ -2,7 +2,7 @@
 //!
 //! The count consists of stretches of revisions. Nothing is ever subtracted: a commit drops the stretches whose
 //! versions it changes, and they are counted again, which costs about as much as changing them did. A sweep brings the
-//! stretches of the revisions whose deltas it writes. So a missing stretch costs time, and never gives a wrong count.
+//! stretches of the revisions that it retires. So a missing stretch costs time, and never gives a wrong count.
 
 mod rows;
 
@@ -43,6 +43,13 @@ pub(super) struct CountBasis {
     meta: Meta,
 }
 
+/// What a commit knows about the kept history above a revision. It replaces the earlier count there.
+#[derive(Debug)]
+pub(super) struct NewCount {
+    pub(super) above: Revision,
+    pub(super) stretches: Vec<CountedStretch>,
+}
+
 impl CountBasis {
     pub(super) fn read(txn: &WriteTransaction, meta: &Meta) -> Result<CountBasis, Error> {
         Ok(CountBasis { kept: KeptHistory::read_in(txn, meta)?, meta: *meta })
@@ -75,10 +82,13 @@ impl KeptHistorySize {
         txn: &WriteTransaction,
         before: &CountBasis,
         after: &CountBasis,
-        counted: Vec<CountedStretch>,
+        counted: Option<NewCount>,
     ) -> Result<(), Error> {
         self.drop_outdated(before, after);
-        counted.into_iter().for_each(|stretch| self.insert(stretch));
+        if let Some(NewCount { above, stretches }) = counted {
+            self.stretches.retain(|stretch| stretch.upto <= above);
+            stretches.into_iter().for_each(|stretch| self.insert(stretch));
+        }
         self.stored.write(txn, &self.stretches, after, BESIDE_BYTES)
     }
 
@@ -90,13 +100,10 @@ impl KeptHistorySize {
         // The first defragmentation of any store works off a backlog, which mostly has no value to recode.
         let backlog = |Compression { backlog_from, backlog_end, .. }| (backlog_from, backlog_end);
         let is_recoded = backlog(was) != backlog(is) && was.bytes != is.bytes;
-        if was.is_on != is.is_on || is_recoded || old.policy != kept.policy || old.clusters != kept.clusters {
+        if was.is_on != is.is_on || is_recoded || old.policy != kept.policy {
             return self.stretches.clear();
         }
 
-        if was.deltas_upto != is.deltas_upto {
-            self.stretches.retain(|stretch| stretch.upto <= was.deltas_upto.min(is.deltas_upto));
-        }
         self.stretches.retain(|stretch| stretch.behind >= kept.oldest_retained);
         for gap in kept.gaps().iter().filter(|gap| !old.gaps().contains(gap)) {
             let from =
@@ -172,7 +179,7 @@ impl Db {
         }
         self.commit_with_kept_size(|txn, meta, kept_size| {
             kept_size.stored.write(txn.redb, &kept_size.stretches, &CountBasis::read(txn.redb, meta)?, usize::MAX)?;
-            Ok((*meta, Vec::new(), true))
+            Ok((*meta, None, true))
         })
     }
 

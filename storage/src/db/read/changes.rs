@@ -62,7 +62,7 @@ impl DbReader {
         };
 
         while let Some(version) = PinnedValue::next(&mut rows, |at| weight < cut_bytes && wanted(at, bytes, last))? {
-            if self.is_compacted_delta(&version)? {
+            if self.lacks_whole_value(&version)? {
                 bytes += version.row_bytes();
                 continue;
             }
@@ -127,7 +127,7 @@ impl DbReader {
                 }
                 Choice::Load | Choice::LoadWithPrevious => {
                     if let Some(version) = PinnedValue::next(&mut rows, |_| true)?
-                        && !self.is_compacted_delta(&version)?
+                        && !self.lacks_whole_value(&version)?
                     {
                         versions.push((self.fetched(version, &mut reader)?, choice));
                     }

@@ -35,8 +35,11 @@ impl DbReader {
         Ok(version.with_value(value))
     }
 
-    /// True if the version is stored as a delta, and a compaction has hidden it from etcd's calls.
-    pub(super) fn is_compacted_delta(&self, version: &PinnedValue<'_>) -> Result<bool, Error> {
+    /// True if a compaction has hidden the version from etcd's calls, and it is stored as a delta or without its value.
+    pub(super) fn lacks_whole_value(&self, version: &PinnedValue<'_>) -> Result<bool, Error> {
+        if version.row()?.value == ChangeValue::NotKept {
+            return Ok(true);
+        }
         let replaced_at = version.encoding()?.and_then(|encoding| encoding.next);
         Ok(replaced_at.is_some_and(|next| next.main <= self.applied().compacted))
     }

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use crate::db::read::retention_target::{tombstone_bytes, version_bytes};
-use crate::db::read::successions::{Lookup, Succession};
+use crate::db::read::successions::{Lookup, Succession, Visit};
 use crate::db::{DbReader, Version};
 use crate::model::error::Error;
 use crate::model::history::{KeptBytes, OldestRetained};
@@ -42,7 +42,7 @@ pub(crate) struct PrefixCount {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Replaced {
     Unknown,
-    /// The change creates its key.
+    /// The change creates its key, or the rule drops all that it ends.
     Nothing,
     /// The change is a put that replaces a value of this stored length.
     Value(u64),
@@ -166,11 +166,11 @@ impl DbReader {
         let mut failure = None;
 
         let is_kept = |at: RevisionPair, key: &[u8]| at.main >= oldest_by_key.of(key);
-        let walked = self.each_succession(revision_range, &is_kept, &mut |at, key, lookup| {
+        let walked = self.each_succession(revision_range, &is_kept, &mut |Visit { at, key, .. }, lookup| {
             if counter.is_full_before(at) {
                 return false;
             }
-            failure = counter.add(self, oldest_by_key, key, at, Replaced::Unknown, lookup).err();
+            failure = counter.add(self, oldest_by_key, &key, at, Replaced::Unknown, lookup).err();
             failure.is_none()
         });
         failure.map_or(Ok(()), Err)?;

@@ -77,7 +77,7 @@ impl DbReader {
         &self,
         revision_range: (Bound<RevisionPair>, Bound<RevisionPair>),
         newest_first: bool,
-        visit: &mut dyn FnMut(RevisionPair, &[u8]) -> bool,
+        visit: &mut dyn FnMut(RevisionPair, RowOwner<'_>) -> bool,
     ) -> Result<bool, Error> {
         let bounds = [revision_range.0, revision_range.1].map(|bound| bound.map(layout::change_key));
         let [low, high] = bounds.each_ref().map(|bound| bound.as_ref().map(|key| key.as_slice()));
@@ -87,8 +87,8 @@ impl DbReader {
             if layout::is_chunk(row_key.value()) {
                 continue;
             }
-            let key = RowOwner::of(self.index_tables(), row_key.value(), row.value())?.key;
-            if !visit(layout::read_change_key(row_key.value())?, &key) {
+            let owner = RowOwner::of(self.index_tables(), row_key.value(), row.value())?;
+            if !visit(layout::read_change_key(row_key.value())?, owner) {
                 return Ok(false);
             }
         }

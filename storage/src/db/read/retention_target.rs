@@ -3,6 +3,7 @@
 
 use std::ops::Bound;
 
+use super::row_owner::RowOwner;
 use crate::db::schema::layout::{self, VersionAt};
 use crate::db::usage::VERSION_BYTES;
 use crate::db::{DbReader, IndexValue, Version};
@@ -48,14 +49,14 @@ impl DbReader {
         let mut walk =
             TargetWalk { versions, oldest_retained, revision: oldest_retained, changes: 0, freed: 0, freed_above: 0 };
         let mut failure = None;
-        self.each_in_order(revision_range, false, &mut |at, key| {
+        self.each_in_order(revision_range, false, &mut |at, RowOwner { key, .. }| {
             if at.main > walk.revision && walk.choice(wanted).is_some() {
                 return false;
             }
             walk.pass(at);
-            if range.contains(key) {
+            if range.contains(&key) {
                 // A corrupt row counts for nothing, as in `count_kept_history`.
-                failure = walk.add_change(self, key, at).err().filter(|error| !matches!(error, Error::Corrupt { .. }));
+                failure = walk.add_change(self, &key, at).err().filter(|error| !matches!(error, Error::Corrupt { .. }));
             }
             failure.is_none()
         })?;

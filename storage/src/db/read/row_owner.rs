@@ -12,6 +12,8 @@ use crate::model::error::Error;
 pub(crate) struct RowOwner<'r> {
     pub(crate) key: Cow<'r, [u8]>,
     pub(crate) is_tombstone: bool,
+    /// The length of a value in `changes`; 0 if there is none, or the row is corrupt.
+    pub(crate) value_len: u64,
 }
 
 impl<'r> RowOwner<'r> {
@@ -24,7 +26,8 @@ impl<'r> RowOwner<'r> {
     ) -> Result<RowOwner<'r>, Error> {
         let corruption = match layout::read_change_row(row_key, row) {
             Ok(row) => {
-                return Ok(RowOwner { key: row.key.into(), is_tombstone: row.value == ChangeValue::Tombstone });
+                let is_tombstone = row.value == ChangeValue::Tombstone;
+                return Ok(RowOwner { key: row.key.into(), is_tombstone, value_len: row.value.len().unwrap_or(0) });
             }
             Err(corruption) => corruption,
         };
@@ -33,7 +36,7 @@ impl<'r> RowOwner<'r> {
         let Ok(ChangeRow { key, .. }) = layout::checked_change_row(&written) else { return Err(corruption) };
         for index in index_tables {
             if let Some(is_tombstone) = is_tombstone_in(index, key, row_key)? {
-                return Ok(RowOwner { key: key.to_vec().into(), is_tombstone });
+                return Ok(RowOwner { key: key.to_vec().into(), is_tombstone, value_len: 0 });
             }
         }
         Err(corruption)

@@ -16,7 +16,7 @@ use crate::db::file::errors::InTable;
 use crate::db::schema::layout::{self, Indexed, VersionAt, Versions};
 use crate::db::{DbReader, Version};
 use crate::model::error::Error;
-use crate::model::types::{Revision, RevisionPair};
+use crate::model::types::RevisionPair;
 
 /// The rows of one key that a scan skips one by one before it seeks instead. A seek costs as much as skipping many
 /// rows. With this limit, a key with few versions needs no seek, and one with many costs little more than an immediate
@@ -62,11 +62,8 @@ impl DbReader {
         Ok(match self.find_row(key, at, Tombstones::All, read)? {
             Some((created @ (_, Version::Put { version: 1, .. }), _)) => Some((created, None)),
             Some((found, None)) => {
-                let before = match found.0 {
-                    RevisionPair { main, sub: 0 } => RevisionPair::last_of(Revision(main.0 - 1)),
-                    RevisionPair { main, sub } => RevisionPair { main, sub: sub - 1 },
-                };
-                Some((found, self.get(key, before)?))
+                let previous = self.get(key, found.0.before())?;
+                Some((found, previous))
             }
             found => found,
         })

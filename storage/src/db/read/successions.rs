@@ -7,21 +7,25 @@
 use std::cmp::Reverse;
 use std::ops::Bound;
 
-use bytes::Bytes;
-use redb::ReadableTable;
-
-use super::decoding::CHAIN_MAX;
 use super::scan::ScannedRows;
-use crate::db::codec::{self, Beginning, COPY_BYTES_MIN, DICTIONARY};
-use crate::db::schema::layout::{self, ChangeValue, VersionAt};
+use crate::db::schema::layout::{self, VersionAt};
 use crate::db::schema::row_cursor::RowCursor;
-use crate::db::{DbReader, IndexValue, Version};
+use crate::db::{DbReader, Version};
 use crate::model::error::Error;
 use crate::model::types::RevisionPair;
 
-/// A walk reads ahead so many changes, or so many bytes of their keys.
+/// A walk reads ahead so many changes, or so many bytes of keys and values. Their pages are then still in the cache
+/// when the visitor reads the values.
 const BATCH_CHANGES: usize = 4096;
-const BATCH_KEY_BYTES: usize = 1 << 20;
+const BATCH_BYTES: u64 = 2 << 20;
+
+/// A version that a walk has read from `changes`.
+#[derive(Debug)]
+pub(crate) struct Visit {
+    pub(crate) at: RevisionPair,
+    pub(crate) key: Vec<u8>,
+    pub(crate) tombstone: bool,
+}
 
 /// A version, and the stored one before it unless the key is created there.
 pub(crate) type Succession = (VersionAt, Option<VersionAt>);
@@ -80,21 +84,21 @@ impl DbReader {
         &self,
         (mut from, upto): (Bound<RevisionPair>, Bound<RevisionPair>),
         wanted: &dyn Fn(RevisionPair, &[u8]) -> bool,
-        visit: &mut dyn FnMut(RevisionPair, &[u8], Lookup) -> bool,
+        visit: &mut dyn FnMut(Visit, Lookup) -> bool,
     ) -> Result<bool, Error> {
         loop {
             let mut changes = Vec::new();
-            let mut key_bytes = 0;
-            let walked = self.each_in_order((from, upto), false, &mut |at, key| {
-                changes.push((at, Bytes::copy_from_slice(key)));
-                key_bytes += key.len();
+            let mut bytes = 0;
+            let walked = self.each_in_order((from, upto), false, &mut |at, owner| {
+                bytes += owner.key.len() as u64 + owner.value_len;
+                changes.push(Visit { at, key: owner.key.into_owned(), tombstone: owner.is_tombstone });
                 from = Bound::Excluded(at);
-                changes.len() < small!(BATCH_CHANGES, 3) && key_bytes < BATCH_KEY_BYTES
+                changes.len() < small!(BATCH_CHANGES, 3) && bytes < BATCH_BYTES
             });
 
             // The changes before a corrupt row are visited too.
-            let mut found = changes.iter().zip(self.look_up(&changes, wanted));
-            if !found.all(|((at, key), lookup)| visit(*at, key, lookup)) {
+            let lookups = self.look_up(&changes, wanted);
+            if !changes.into_iter().zip(lookups).all(|(change, lookup)| visit(change, lookup)) {
                 return Ok(false);
             }
             if walked? {
@@ -103,60 +107,16 @@ impl DbReader {
         }
     }
 
-    /// For each change, false if it is certainly no put of a value that begins with `prefix`. Decodes no value.
-    pub(crate) fn may_begin_with(&self, changes: &[(RevisionPair, Bytes)], prefix: &[u8]) -> Vec<bool> {
-        let may_begin = |(at, lookup): (RevisionPair, Lookup)| match lookup {
-            Ok(Some(((found, version), _))) if found == at => match version {
-                Version::Tombstone => false,
-                Version::Put { value: IndexValue::Inline(value), .. } => value.starts_with(prefix),
-                Version::Put { .. } => self.rows_may_begin_with(at, prefix).unwrap_or(true),
-            },
-            _ => true,
-        };
-        changes.iter().map(|(at, _)| *at).zip(self.look_up(changes, &|_, _| true)).map(may_begin).collect()
-    }
-
-    /// The same for a value in `changes`; `None` if its first bytes cannot be told without decoding it.
-    fn rows_may_begin_with(&self, mut at: RevisionPair, mut prefix: &[u8]) -> Option<bool> {
-        let mut copied_from = None;
-        for _ in 0..=CHAIN_MAX {
-            let row_key = layout::change_key(at);
-            let row = self.changes.get(row_key.as_slice()).ok()??;
-            let value = layout::read_change_row(&row_key, row.value()).ok()?.value;
-            if copied_from.is_some() && copied_from != value.len() {
-                return None;
-            }
-
-            let first_bytes = match value {
-                ChangeValue::Encoded { encoding, chunk } => match (codec::beginning(chunk)?, encoding.next) {
-                    (Beginning::Literals(literals), _) => literals,
-                    (Beginning::Copy(distance), None) => {
-                        DICTIONARY.get(DICTIONARY.len().checked_sub(distance)?..)?.get(..COPY_BYTES_MIN)?
-                    }
-                    // A delta begins like the next version, if the distance is that version's length.
-                    (Beginning::Copy(distance), Some(next)) => {
-                        at = next;
-                        prefix = prefix.get(..COPY_BYTES_MIN)?;
-                        copied_from = Some(distance as u64);
-                        continue;
-                    }
-                },
-                plain => plain.chunk(),
-            };
-            return Some(first_bytes.iter().zip(prefix).all(|(one, other)| one == other));
-        }
-        None
-    }
-
     /// The lookups of the `wanted` changes, in the given order.
-    fn look_up(&self, changes: &[(RevisionPair, Bytes)], wanted: &dyn Fn(RevisionPair, &[u8]) -> bool) -> Vec<Lookup> {
+    fn look_up(&self, changes: &[Visit], wanted: &dyn Fn(RevisionPair, &[u8]) -> bool) -> Vec<Lookup> {
         let mut lookups: Vec<Lookup> = changes.iter().map(|_| Ok(None)).collect();
-        let mut by_key: Vec<_> = changes.iter().zip(&mut lookups).filter(|((at, key), _)| wanted(*at, key)).collect();
-        by_key.sort_by_key(|((at, key), _)| (key.as_ref(), Reverse(*at)));
+        let mut by_key = Vec::from_iter(changes.iter().zip(&mut lookups));
+        by_key.retain(|(change, _)| wanted(change.at, &change.key));
+        by_key.sort_by_key(|(change, _)| (change.key.as_slice(), Reverse(change.at)));
 
         let mut reader = self.ascending();
-        for ((at, key), lookup) in by_key {
-            *lookup = reader.get_with_previous(key, *at);
+        for (change, lookup) in by_key {
+            *lookup = reader.get_with_previous(&change.key, change.at);
         }
         lookups
     }

@@ -66,6 +66,7 @@ impl DbReader {
             | ChangeValue::InValueFile(_)
             | ChangeValue::Encoded { .. } => Ok(version.value()),
             ChangeValue::Tombstone => Err(Error::corrupt("history", "a deletion where a put was expected")),
+            ChangeValue::NotKept => Err(Error::value_not_kept(version.at.main, self.applied().compacted)),
             ChangeValue::InIndex => match self.change(version)?.kind {
                 ChangeKind::Put { value, .. } => Ok(value),
                 ChangeKind::Tombstone => Err(disagree(version.at)),

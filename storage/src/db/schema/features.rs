@@ -53,6 +53,9 @@ pub(crate) enum Feature {
     KeptIndex,
     /// The mark of a recovery. A release without it would give out the revisions of lost writes again.
     PendingRaise,
+    /// Kept history from which a server's rule has removed versions or values. A release without it would take a
+    /// dropped key for one that never existed, and a row without its value for corruption.
+    VersionRule,
     /// Stands for any feature without a format number.
     #[cfg(test)]
     Trial,
@@ -67,6 +70,7 @@ impl Feature {
         Feature::MemberValueFiles,
         Feature::KeptIndex,
         Feature::PendingRaise,
+        Feature::VersionRule,
         #[cfg(test)]
         Feature::Trial,
     ];
@@ -81,6 +85,7 @@ impl Feature {
             Feature::MemberValueFiles => "member-value-files",
             Feature::KeptIndex => "kept-index",
             Feature::PendingRaise => "pending-raise",
+            Feature::VersionRule => "version-rule",
             #[cfg(test)]
             Feature::Trial => "trial",
         }
@@ -92,9 +97,11 @@ impl Feature {
             Feature::Access => ACCESS_FORMAT,
             Feature::KeptHistory => KEPT_HISTORY_FORMAT,
             Feature::ValueFiles => VALUE_FILES_FORMAT,
-            Feature::CompressedValues | Feature::MemberValueFiles | Feature::KeptIndex | Feature::PendingRaise => {
-                NAMED_FORMAT
-            }
+            Feature::CompressedValues
+            | Feature::MemberValueFiles
+            | Feature::KeptIndex
+            | Feature::PendingRaise
+            | Feature::VersionRule => NAMED_FORMAT,
             #[cfg(test)]
             Feature::Trial => NAMED_FORMAT,
         }

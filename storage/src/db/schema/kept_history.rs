@@ -1,9 +1,11 @@
 //! Kept history: its oldest retained revision, its gaps and its policy. They are the row `kept` of `meta`.
+//! The row `erased` names the last compaction that has dropped it, and `rule_progress.rs` has a third row.
 //!
 //! ```text
 //! kept  oldest retained i64 · retire cursor i64 · seconds u64 · nanoseconds u32 · has a limit u8 · limit u64 ·
 //!       number u64 · skipped prefixes · gaps
 //! gap   begins i64 · start · end as on etcd's wire                       (a key is its length u64 and its bytes)
+//! erased  revision i64 · milliseconds since 1970 u64
 //! ```
 //!
 //! A stored gap has no field for its kind. The gaps are sorted by kind instead, and a *marker* ends each kind: a gap of
@@ -14,12 +16,11 @@
 //! | the gaps of the kind `EvictedExceptDeletions`, and a marker | `i64::MIN + 1` in the marker |
 //! | the gaps of the kind `Evicted`, and a marker | `i64::MIN` in the marker |
 //! | the gaps of the kind `Excluded` | |
-//! | the Kubernetes clusters, each with its prefix as the start and the revision of its deletion as the end | `i64::MIN + 2` |
+//! | entries of 0.9.0 that are no gaps; they are read and discarded | `i64::MIN + 2` |
 //!
 //! Flush and sweep take the oldest retained revision from this row, so it is durable before a version below it is
 //! dropped. The row has the policy too: a program that opens the directory without naming one drops no kept history.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,24 +28,29 @@ use redb::{ReadableTable, WriteTransaction};
 
 use super::features::Feature;
 use super::meta::Meta;
-use super::meta_rows::{read_row, remove_row, write_row};
+use super::meta_rows::{read_optional_row, read_row, remove_row, write_row};
+use super::rule_progress::RuleProgress;
 use super::tables::META;
+use super::transaction::DbTxn;
 use crate::db::Db;
 use crate::db::file::errors::InTable;
 use crate::memtable::MemtableData;
-use crate::model::clusters::{ClusterSkips, KnownClusters};
 use crate::model::error::Error;
 use crate::model::fields::Fields;
-use crate::model::history::{GapKind, HistoryGap, HistoryPolicy, OldVersions, OldestRetained};
+use crate::model::history::{
+    GapKind, HistoryErasure, HistoryGap, HistoryPolicy, OldVersions, OldestRetained, SweepRule,
+};
 use crate::model::request::{Key, KeyRange, RangeEnd};
 use crate::model::types::Revision;
 
 const NAME: &str = "kept";
+const RULE: &str = "rule";
+const ERASED: &str = "erased";
 /// A flush compares each key with every gap. Beyond this number, forgotten ranges are joined.
 const GAPS_MAX: usize = 256;
 const END_OF_EVICTED_GAPS: Revision = Revision(i64::MIN);
 const END_OF_GAPS_WITH_DELETIONS: Revision = Revision(i64::MIN + 1);
-const CLUSTER: Revision = Revision(i64::MIN + 2);
+const NO_GAP: Revision = Revision(i64::MIN + 2);
 
 /// The versions that the database file keeps below the compacted revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,32 +63,36 @@ pub(crate) struct KeptHistory {
     /// Sorted by kind, as they are stored. The excluded ones are forgotten ranges and prefixes that are skipped no
     /// longer, oldest first.
     gaps: Vec<HistoryGap>,
-    pub(crate) clusters: KnownClusters,
+    /// `None` until a server gives its rule.
+    pub(crate) rule: Option<RuleProgress>,
+    pub(crate) erasure: Option<HistoryErasure>,
 }
 
 impl KeptHistory {
     /// The row after a change of the policy. No version comes back: each key keeps its oldest retained revision.
     pub(crate) fn with_policy(old: Option<&KeptHistory>, policy: HistoryPolicy, compacted: Revision) -> KeptHistory {
-        let OldestRetained { of_all_keys: oldest_retained, mut gaps, clusters: were_skipped } =
+        let OldestRetained { of_all_keys: oldest_retained, mut gaps } =
             old.map_or(OldestRetained::even(compacted), |old| old.oldest_retained_by_key(compacted));
-        let clusters = old.map(|old| old.clusters.clone()).unwrap_or_default();
-        let are_skipped = ClusterSkips::new(&clusters, &policy.skip, compacted);
-        let resumed = were_skipped.folders().filter(|folder| are_skipped.folder_of(folder.bytes()).is_none());
-        gaps.extend(resumed.map(|folder| HistoryGap::excluded(KeyRange::prefix(folder), compacted)));
-
         let is_skipped = |range: &KeyRange| policy.skip.iter().any(|skip| KeyRange::prefix(skip.clone()) == *range);
         gaps.retain(|gap| gap.begins > oldest_retained && !is_skipped(&gap.range));
-        KeptHistory { policy, oldest_retained, retire_cursor: Revision(0), gaps, clusters }
+
+        let rule = old.and_then(|old| old.rule);
+        let erasure = old.and_then(|old| old.erasure);
+        KeptHistory { policy, oldest_retained, retire_cursor: Revision(0), gaps, rule, erasure }
+    }
+
+    /// How far the sweep has applied this rule.
+    pub(crate) fn rule_cursor(&self, rule: &SweepRule) -> Revision {
+        self.rule.unwrap_or_default().cursor_of(rule)
     }
 
     pub(crate) fn raise_oldest_retained(&mut self, to: Revision) {
         self.oldest_retained = self.oldest_retained.max(to);
         self.gaps.retain(|gap| gap.begins > self.oldest_retained);
-        self.clusters.drop_deleted(self.oldest_retained);
     }
 
-    /// Adds gaps, and sends the retire cursor back to sweep them.
-    pub(crate) fn forget(&mut self, gaps: &[HistoryGap]) {
+    /// Adds gaps, and sends the retire cursor back to sweep them. Reports each join to the transaction.
+    pub(crate) fn forget(&mut self, txn: &DbTxn<'_>, gaps: &[HistoryGap]) {
         gaps.iter().for_each(|gap| self.add_forgotten(gap));
 
         // A gap that was merely dropped would pass for keys that never existed.
@@ -90,6 +100,7 @@ impl KeptHistory {
             && let Some(joined) = self.narrowest_join()
         {
             self.add_forgotten(&joined);
+            txn.joined_gaps.borrow_mut().push(joined);
         }
     }
 
@@ -143,7 +154,8 @@ impl KeptHistory {
     /// A compaction has reached this revision, or the row could not name it.
     pub(crate) fn known_compacted(&self) -> Revision {
         let evicted = self.gaps.iter().filter(|gap| gap.is_evicted()).map(|gap| gap.begins);
-        evicted.fold(self.oldest_retained.max(self.retire_cursor), Revision::max)
+        let changed_upto = self.rule.unwrap_or_default().changed_upto;
+        evicted.fold(self.oldest_retained.max(self.retire_cursor).max(changed_upto), Revision::max)
     }
 
     pub(crate) fn gaps(&self) -> &[HistoryGap] {
@@ -165,50 +177,54 @@ impl KeptHistory {
     pub(crate) fn oldest_retained_by_key(&self, compacted: Revision) -> OldestRetained {
         let skipped = |prefix: &Key| HistoryGap::excluded(KeyRange::prefix(prefix.clone()), compacted);
         let gaps = self.gaps.iter().cloned().chain(self.policy.skip.iter().map(skipped));
-        let clusters = ClusterSkips::new(&self.clusters, &self.policy.skip, compacted);
-        OldestRetained { of_all_keys: self.oldest_retained, gaps: gaps.collect(), clusters }
+        OldestRetained { of_all_keys: self.oldest_retained, gaps: gaps.collect() }
     }
 
     pub(crate) fn read(
         table: &impl ReadableTable<&'static [u8], &'static [u8]>,
         meta: &Meta,
     ) -> Result<Option<KeptHistory>, Error> {
-        meta.features.has(Feature::KeptHistory).then(|| read_row(table, NAME, KeptHistory::decode)).transpose()
+        if !meta.features.has(Feature::KeptHistory) {
+            return Ok(None);
+        }
+        let rule = read_optional_row(table, RULE, RuleProgress::decode)?;
+        let erasure = read_optional_row(table, ERASED, |fields| {
+            Ok(HistoryErasure { below: Revision(fields.i64()?), time_ms: fields.u64()? })
+        })?;
+        Ok(Some(KeptHistory { rule, erasure, ..read_row(table, NAME, KeptHistory::decode)? }))
     }
 
     pub(crate) fn read_in(txn: &WriteTransaction, meta: &Meta) -> Result<Option<KeptHistory>, Error> {
         KeptHistory::read(&txn.open_table(META).in_table("meta")?, meta)
     }
 
-    /// Reads the row, if the database file keeps history, and stores the forgotten ranges and the clusters of a
-    /// memtable in it.
+    /// Reads the row, if the database file keeps history, and stores in it what a memtable has forgotten.
     pub(crate) fn store_memtable(
-        txn: &WriteTransaction,
+        txn: &DbTxn<'_>,
         meta: &Meta,
         memtable: &MemtableData,
     ) -> Result<Option<KeptHistory>, Error> {
-        let Some(mut kept) = KeptHistory::read_in(txn, meta)? else { return Ok(None) };
-        let known = kept.clusters.0.len();
-        let mut has_changed = !memtable.forgotten.is_empty();
-        for change in &memtable.changes {
-            has_changed |= kept.clusters.learn(change);
-        }
-        if kept.clusters.0.len() > known {
-            // The retire pass may have passed leases and events of the new cluster.
-            kept.retire_cursor = kept.retire_cursor.min(kept.oldest_retained);
-        }
-
-        if has_changed {
-            kept.forget(&memtable.forgotten);
-            kept.write(txn)?;
+        let Some(mut kept) = KeptHistory::read_in(txn.redb, meta)? else { return Ok(None) };
+        if memtable.erased > kept.oldest_retained || !memtable.forgotten.is_empty() {
+            kept.raise_oldest_retained(memtable.erased);
+            kept.forget(txn, &memtable.forgotten);
+            kept.write(txn.redb)?;
         }
         Ok(Some(kept))
     }
 
     pub(crate) fn write(&self, txn: &WriteTransaction) -> Result<(), Error> {
-        write_row(&mut txn.open_table(META).in_table("meta")?, NAME, |out| self.encode(out))
+        let table = &mut txn.open_table(META).in_table("meta")?;
+        if let Some(rule) = self.rule {
+            write_row(table, RULE, |out| rule.encode(out))?;
+        }
+        if let Some(HistoryErasure { below, time_ms }) = self.erasure {
+            write_row(table, ERASED, |out| out.extend([below.0.to_be_bytes(), time_ms.to_be_bytes()].as_flattened()))?;
+        }
+        write_row(table, NAME, |out| self.encode(out))
     }
 
+    /// The payload of the row `kept`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let HistoryPolicy { retention, bytes_max, skip } = &self.policy;
         out.extend([self.oldest_retained.0, self.retire_cursor.0].into_iter().flat_map(i64::to_be_bytes));
@@ -233,11 +249,6 @@ impl KeptHistory {
                 RangeEnd::Before(end) => push_bytes(out, end),
             }
         }
-        for (prefix, deleted) in self.clusters.0.iter() {
-            out.extend(CLUSTER.0.to_be_bytes());
-            push_bytes(out, prefix);
-            push_bytes(out, &deleted.0.to_be_bytes());
-        }
     }
 
     pub(crate) fn decode(fields: &mut Fields<'_>) -> Result<KeptHistory, Error> {
@@ -247,25 +258,18 @@ impl KeptHistory {
         let bytes_max = (fields.u8()? != 0).then_some(fields.u64()?);
         let skip = (0..fields.u64()?).map(|_| read_key(fields)).collect::<Result<_, _>>()?;
         let mut gaps: Vec<HistoryGap> = Vec::new();
-        let mut clusters = BTreeMap::new();
         while !fields.is_empty() {
             let begins = Revision(fields.i64()?);
-            if begins == CLUSTER {
-                let prefix = read_bytes(fields)?;
-                let _length_of_end = fields.u64()?;
-                clusters.insert(prefix, Revision(fields.i64()?));
-                continue;
-            }
-
             let range = KeyRange::from_wire(read_key(fields)?, read_bytes(fields)?);
             match begins {
                 END_OF_GAPS_WITH_DELETIONS => assign_kind(&mut gaps, GapKind::EvictedExceptDeletions),
                 END_OF_EVICTED_GAPS => assign_kind(&mut gaps, GapKind::Evicted),
+                NO_GAP => {}
                 _ => gaps.push(HistoryGap::excluded(range, begins)),
             }
         }
         let policy = HistoryPolicy { retention, bytes_max, skip };
-        Ok(KeptHistory { policy, oldest_retained, retire_cursor, gaps, clusters: KnownClusters(clusters.into()) })
+        Ok(KeptHistory { policy, oldest_retained, retire_cursor, gaps, rule: None, erasure: None })
     }
 }
 
@@ -318,7 +322,10 @@ impl Db {
         self.commit(|txn, before| {
             match kept {
                 Some(kept) => kept.write(txn.redb)?,
-                None => remove_row(&mut txn.redb.open_table(META).in_table("meta")?, NAME)?,
+                None => {
+                    let table = &mut txn.redb.open_table(META).in_table("meta")?;
+                    [NAME, RULE, ERASED].into_iter().try_for_each(|name| remove_row(table, name))?;
+                }
             }
             let meta = Meta { features: before.features.with(Feature::KeptHistory, kept.is_some()), ..*before };
             meta.write(txn.redb).map(|()| (meta, ()))

@@ -33,3 +33,15 @@ pub(crate) fn write_row(
 pub(crate) fn remove_row(table: &mut Table<'_, &'static [u8], &'static [u8]>, name: &str) -> Result<(), Error> {
     table.remove(name.as_bytes()).in_table("meta").map(drop)
 }
+
+/// Like `read_row`, for a row that may be missing.
+pub(crate) fn read_optional_row<T>(
+    table: &impl ReadableTable<&'static [u8], &'static [u8]>,
+    name: &str,
+    read: impl FnOnce(&mut Fields<'_>) -> Result<T, Error>,
+) -> Result<Option<T>, Error> {
+    if table.get(name.as_bytes()).in_table("meta")?.is_none() {
+        return Ok(None);
+    }
+    read_row(table, name, read).map(Some)
+}

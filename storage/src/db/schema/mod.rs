@@ -30,6 +30,7 @@ pub(super) mod meta;
 pub(super) mod meta_rows;
 pub(super) mod row_count;
 pub(super) mod row_cursor;
+pub(crate) mod rule_progress;
 pub(super) mod small_tables;
 pub(super) mod sorted_edits;
 pub(super) mod tables;

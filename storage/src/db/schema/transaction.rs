@@ -17,6 +17,7 @@ use crate::db::schema::sorted_edits::{self, Edit};
 use crate::db::schema::tables::{KEPT_INDEX, Sum, Sums, TableId};
 use crate::db::schema::value_files::UsedValueFiles;
 use crate::model::error::Error;
+use crate::model::history::HistoryGap;
 use crate::model::types::RevisionPair;
 use crate::wal::ValueFiles;
 
@@ -176,6 +177,8 @@ pub(crate) struct DbTxn<'a> {
     pub(crate) used_files: RefCell<UsedValueFiles>,
     pub(crate) encoded: RefCell<EncodedBytes>,
     pub(crate) count: RefCell<RowCount>,
+    /// The gaps that this transaction has made by joining others.
+    pub(crate) joined_gaps: RefCell<Vec<HistoryGap>>,
 }
 
 impl<'a> DbTxn<'a> {
@@ -193,7 +196,14 @@ impl<'a> DbTxn<'a> {
     /// A transaction on a file that no scrub walks over.
     pub(crate) fn unseen(redb: &'a WriteTransaction) -> DbTxn<'a> {
         let encoded = EncodedBytes::NONE.into();
-        DbTxn { redb, scrub: None, used_files: RefCell::default(), encoded, count: RefCell::default() }
+        DbTxn {
+            redb,
+            scrub: None,
+            used_files: RefCell::default(),
+            encoded,
+            count: RefCell::default(),
+            joined_gaps: RefCell::default(),
+        }
     }
 
     /// Like `changed`, and updates the table's sum.

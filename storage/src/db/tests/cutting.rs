@@ -204,7 +204,7 @@ fn rows_of_older_formats_are_read_swept_scrubbed_and_defragmented_among_new_ones
             ..MemtableData::default()
         };
         db.flush(&memtable, Garbage::Drop).unwrap();
-        while !db.sweep(Revision(59), 7).unwrap().done {}
+        while !db.sweep(Revision(59), 7, None).unwrap().done {}
         db.reader().unwrap().verify().unwrap();
         assert_eq!(scrub(&db).unwrap(), 0);
         let left = changes_of(&db);

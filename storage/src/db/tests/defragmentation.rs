@@ -42,7 +42,7 @@ fn a_large_db_is_copied_in_steps_and_takes_less() {
         Garbage::Drop,
     )
     .unwrap();
-    while !db.sweep(Revision(12_001), 1000).unwrap().done {}
+    while !db.sweep(Revision(12_001), 1000, None).unwrap().done {}
     let (before, expected, room) = (db.size_bytes(), db.bytes_if_defragmented(), db.space_to_defragment());
     let mut rewrite = Defragmentation::begin(&db).unwrap();
     let visited = catch_up(&mut rewrite);

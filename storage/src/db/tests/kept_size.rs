@@ -38,7 +38,7 @@ fn swept(fs: &Arc<dyn FileSystem>, compresses: bool, last: i64, value_len: usize
     db.set_compression(compresses).unwrap();
     db.flush(&memtable(1, last, changes(last, value_len)), Garbage::Drop).unwrap();
     while db.reader().unwrap().kept().unwrap().retire_cursor < Revision(last) {
-        db.sweep(Revision(last), rows).unwrap();
+        db.sweep(Revision(last), rows, None).unwrap();
     }
     db
 }

@@ -131,7 +131,7 @@ impl Model {
         loop {
             let rows_max = 1 + self.rng.below(20);
             assert_eq!(db.reserve_sweep(rows_max).unwrap(), rows_max);
-            let report = db.sweep(compacted, rows_max).unwrap();
+            let report = db.sweep(compacted, rows_max, None).unwrap();
             db.reader().unwrap().verify().unwrap();
             dropped += report.versions_dropped;
             if report.done {
@@ -340,7 +340,7 @@ fn versions_of_a_hot_key_share_rows_until_they_are_compacted() {
     db.flush(&memtable(41, 1 + 500, vec![change(1001)]), Garbage::Drop).unwrap();
     assert_eq!(rows(&db), (1001 / 64 + 1) - 500 / 64);
     assert_eq!(db.reader().unwrap().changes_stored(), 1001 - 499);
-    while !db.sweep(Revision(1 + 900), 100).unwrap().done {}
+    while !db.sweep(Revision(1 + 900), 100, None).unwrap().done {}
     assert_eq!((rows(&db), db.reader().unwrap().changes_stored()), (1001 / 64 + 1 - 900 / 64, 1001 - 899));
     db.reader().unwrap().verify().unwrap();
 }

@@ -45,7 +45,7 @@ fn a_copy_of_what_a_sweep_left_is_packed_again() {
         let (last, net) = (first + gone.len() as i64, (count - gone.len()) * (len + 21 + ROW_BYTES));
         db.flush(&memtable(1000, -1, changes.collect()), Garbage::Leave).unwrap();
         db.flush(&memtable(1001, last, vec![tombstone("another", last)]), Garbage::Drop).unwrap();
-        while !db.sweep(Revision(last), 100).unwrap().done {}
+        while !db.sweep(Revision(last), 100, None).unwrap().done {}
         let (meta, rows) = everything(&db.reader().unwrap());
         let mut builder = Builder::create(&on(&disk), &PathBuf::from("/data/base.new"), CACHE_BYTES).unwrap();
         rows.iter().for_each(|(table, key, row)| builder.append(*table, key, row).unwrap());

@@ -34,7 +34,7 @@ fn no_false_alarm_among_random_flushes_sweeps_and_rewrites() {
                 }
                 1 => {
                     let compacted = db.meta().applied.compacted;
-                    swept += db.sweep(compacted, 1 + model.rng.below(50)).unwrap().versions_dropped;
+                    swept += db.sweep(compacted, 1 + model.rng.below(50), None).unwrap().versions_dropped;
                     changed = true;
                 }
                 3 if model.rng.below(4) == 0 => {

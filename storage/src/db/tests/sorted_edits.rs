@@ -104,7 +104,7 @@ fn a_sweep_of_many_keys_makes_no_descent_for_each() {
         let last = 2 * KEYS + 2;
         db.flush(&memtable(3, last, vec![put("last", last, "value")]), Garbage::Leave).unwrap();
 
-        let ((), rows) = visits::count(|| (0..2).for_each(|_| _ = db.sweep(Revision(last), 100_000).unwrap()));
+        let ((), rows) = visits::count(|| (0..2).for_each(|_| _ = db.sweep(Revision(last), 100_000, None).unwrap()));
         let reader = db.reader().unwrap();
         assert_eq!(reader.partition_rows(), (1, if keeps_history { KEYS as u64 } else { 0 }));
         assert!((1..18).contains(&(rows / KEYS as usize)), "{rows}");
@@ -118,47 +118,4 @@ fn the_keys_of_a_large_lease_are_looked_up_with_one_cursor() {
     let ((), rows) = visits::count(|| sources.visit_lease_versions(LEASE, &mut |_| keys += 1).unwrap());
     assert_eq!(keys, KEYS);
     assert!((KEYS as usize..KEYS as usize + 100).contains(&rows), "{rows}");
-}
-
-#[test]
-fn a_beginning_is_found_in_every_form_of_a_value_and_ruled_out_in_most_others() {
-    let prefix = b"k8s:enc:";
-    let mut rng = Rng::new(1);
-    let bodies = [Vec::new(), rng.bytes(100), rng.bytes(9000), vec![b'x'; 9000]];
-    let beginnings: [&[u8]; 4] = [prefix, b"k8s\x00\n\x09\n\x02v1\x12\x03Pod", b"{\"apiVersion\":\"", b"k8s:end:"];
-    let values: Vec<_> =
-        beginnings.iter().flat_map(|first| bodies.iter().map(|body| [*first, body].concat())).collect();
-
-    let db = new_db(&MemoryDisk::new());
-    db.set_compression(true).unwrap();
-    let puts: Vec<_> = values.iter().zip(2..).map(|(value, main)| put(&name(main), main, value.clone())).collect();
-    let changes: Vec<_> = puts.iter().map(|change| (change.at, change.key.clone())).collect();
-    db.flush(&memtable(1, -1, puts), Garbage::Drop).unwrap();
-
-    let reader = db.reader().unwrap();
-    let expected: Vec<_> = values.iter().map(|value| value.starts_with(prefix)).collect();
-    assert_eq!(reader.may_begin_with(&changes, prefix), expected);
-    assert_eq!(reader.may_begin_with(&[(at(99, 0), name(2).into())], prefix), [true], "an unknown change may");
-}
-
-#[test]
-fn the_beginning_of_a_delta_is_that_of_its_own_version() {
-    let body = Rng::new(1).bytes(2000);
-    let beginnings = ["{plain}:", "{plain}:", "k8s:enc:", "k8s:enc:", "k8s:enc:", "", "{plain}:", "{plain}:"];
-    let version = |(first, version): (&&str, i64)| {
-        let value = [first.as_bytes(), &body].concat().into();
-        let kind = ChangeKind::Put { create: Revision(2), version, lease: 0, value };
-        Change { key: "key".into(), at: at(version + 1, 0), kind }
-    };
-    let puts: Vec<_> = beginnings.iter().zip(1..).map(version).collect();
-    let changes: Vec<_> = puts.iter().map(|change| (change.at, change.key.clone())).collect();
-
-    let db = with_history(new_db(&MemoryDisk::new()));
-    db.flush(&memtable(1, 9, puts), Garbage::Drop).unwrap();
-    (0..2).for_each(|_| _ = db.sweep(Revision(9), 100).unwrap());
-
-    let reader = db.reader().unwrap();
-    assert!((2..9).all(|main| reader.encoding_at(at(main, 0)).unwrap().unwrap().next.is_some()));
-    // The sixth version copies from the middle of the next, so only decoding would rule it out.
-    assert_eq!(reader.may_begin_with(&changes, b"k8s:enc:"), [false, false, true, true, true, true, false, false]);
 }

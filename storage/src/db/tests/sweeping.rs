@@ -29,7 +29,7 @@ fn sweep_after(disk: &MemoryDisk, live: i64, superseded: i64) -> SweepReport {
     let all = |compacted: i64| {
         let mut sum = SweepReport::default();
         while !sum.done {
-            let step = db.sweep(Revision(compacted), 700).unwrap();
+            let step = db.sweep(Revision(compacted), 700, None).unwrap();
             sum.rows_visited += step.rows_visited;
             sum.versions_dropped += step.versions_dropped;
             sum.done = step.done;
@@ -65,7 +65,7 @@ fn a_sweep_that_has_got_there_left_nothing_behind() {
         let db = new_db(&MemoryDisk::new());
         db.flush(&memtable(1, -1, (2..8).map(|main| put("k", main, "v")).collect()), Garbage::Drop).unwrap();
         while db.swept() < Revision(7) {
-            db.sweep(Revision(7), rows_max).unwrap();
+            db.sweep(Revision(7), rows_max, None).unwrap();
         }
         let left: Vec<i64> = versions(&db.reader().unwrap()).into_iter().map(|(_, at)| at.main.0).collect();
         assert_eq!(left, [7], "{rows_max} rows a step");
@@ -81,7 +81,7 @@ fn a_step_visits_as_many_rows_as_it_may_and_the_rest_of_a_revision() {
     };
     let changes = (2..8).flat_map(|main| (0..3).map(move |sub| change(main, sub))).collect();
     db.flush(&memtable(1, -1, changes), Garbage::Drop).unwrap();
-    let visited: Vec<u64> = (0..4).map(|_| db.sweep(Revision(7), 4).unwrap().rows_visited).collect();
+    let visited: Vec<u64> = (0..4).map(|_| db.sweep(Revision(7), 4, None).unwrap().rows_visited).collect();
     // Two revisions, two, and the last two: that of the compacted revision is not left alone, and visited again each
     // time.
     assert_eq!(visited, [6, 6, 6, 3]);

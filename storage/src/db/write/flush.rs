@@ -80,7 +80,7 @@ pub(crate) fn write(
         meta.features = meta.features.with(Feature::PendingRaise, *row != RAISED);
     }
 
-    let kept = KeptHistory::store_memtable(txn.redb, before, memtable)?;
+    let kept = KeptHistory::store_memtable(txn, before, memtable)?;
     let oldest_retained = match (garbage, &kept) {
         (Garbage::Leave, _) => OldestRetained::even(RETAIN_ALL),
         (Garbage::Drop, None) => OldestRetained::even(memtable.applied.compacted),

@@ -3,9 +3,11 @@
 //! A row contains a run of the key's versions. So removing a version replaces its row, and the row is deleted with its
 //! last version. A new version joins the key's newest row, unless `layout::begins_row` starts another.
 
+use crate::db::read::old_versions::VersionSummary;
 use crate::db::schema::layout::{self, VersionAt};
 use crate::db::schema::sorted_edits::Edit;
 use crate::db::schema::tables::TableId;
+use crate::db::{IndexValue, Version};
 use crate::model::error::Error;
 use crate::model::types::RevisionPair;
 
@@ -83,8 +85,21 @@ impl KeyRow {
         before - self.versions.len()
     }
 
+    /// Marks those of the puts `not_kept` (ascending) that are in this row. Returns the bytes of their values.
+    pub(crate) fn remove_values(&mut self, not_kept: &[RevisionPair]) -> u64 {
+        let mut bytes = 0;
+        for version in self.versions.iter_mut().filter(|(at, _)| not_kept.binary_search(at).is_ok()) {
+            bytes += VersionSummary::of_version(version).value_bytes;
+            if let (_, Version::Put { value, .. }) = version {
+                *value = IndexValue::NOT_KEPT;
+                self.changed = true;
+            }
+        }
+        bytes
+    }
+
     /// Stores the row if it has changed, or deletes it if it has no version left.
-    fn write(self, edits: &mut Vec<Edit>, prefix: &[u8]) {
+    pub(crate) fn write(self, edits: &mut Vec<Edit>, prefix: &[u8]) {
         if !self.changed {
             return;
         }

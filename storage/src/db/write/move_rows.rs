@@ -4,8 +4,8 @@
 
 use redb::{ReadableTable, Table};
 
-use super::sweep::Visit;
 use crate::db::file::errors::InTable;
+use crate::db::read::successions::Visit;
 use crate::db::schema::kept_index;
 use crate::db::schema::layout;
 use crate::db::schema::meta::Meta;

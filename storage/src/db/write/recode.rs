@@ -103,7 +103,7 @@ impl Recoded {
                 };
                 bytes.max(pointer.len as usize)
             }
-            ChangeValue::Tombstone | ChangeValue::InIndex => page.push(unchanged(), rows),
+            ChangeValue::Tombstone | ChangeValue::InIndex | ChangeValue::NotKept => page.push(unchanged(), rows),
         })
     }
 }

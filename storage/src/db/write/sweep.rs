@@ -28,7 +28,7 @@
 //! | pass | runs up to | does |
 //! |---|---|---|
 //! | `expire` | the oldest retained revision | deletes the garbage of all keys |
-//! | `retire` | the compacted revision | deletes the garbage of excluded keys; moves other old rows to `kept_index` |
+//! | `retire` | the compacted revision | deletes the garbage of excluded keys, applies a server's rule, and moves the other old rows to `kept_index` |
 //! | `evict` | a target, for one range | deletes kept history early, when it lacks space, and records that gap |
 //!
 //! `kept_index` has the rows that only kept history needs, out of the way of etcd's reads. `evict` first takes only the
@@ -47,13 +47,15 @@
 //!
 //! A flush applies the same rule to the keys that it writes anyway (`drop_plan.rs`), so the sweep often finds less.
 
+use std::collections::HashMap;
+
 use redb::ReadableTable;
 
 use super::index_rows::{self, KeyRow};
-use super::move_rows::{self, MovePlan};
 use crate::db::file::errors::InTable;
 use crate::db::read::old_versions::VersionSummary;
 use crate::db::read::row_owner::RowOwner;
+use crate::db::read::successions::Visit;
 use crate::db::schema::kept_index::IndexTables;
 use crate::db::schema::layout;
 use crate::db::schema::meta::Meta;
@@ -61,50 +63,45 @@ use crate::db::schema::row_cursor::RowCursor;
 use crate::db::schema::sorted_edits::is_batch;
 use crate::db::schema::tables::TableId;
 use crate::db::schema::transaction::{DbTxn, Rows};
-use crate::db::{Db, KeptHistory, SweepReport};
+use crate::db::{Db, Feature, KeptHistory, SweepReport};
 use crate::model::error::Error;
-use crate::model::history::{HistoryGap, OldVersions, OldestRetained};
+use crate::model::history::{HistoryGap, OldVersions, OldestRetained, SweepRule};
 use crate::model::request::KeyRange;
 use crate::model::types::{Revision, RevisionPair};
 
 /// A step ends early once the keys that it has read take this many bytes.
 const KEY_BYTES_MAX: usize = 16 << 20;
 
-/// A version that the sweep has read from `changes`.
-pub(super) struct Visit {
-    pub(super) at: RevisionPair,
-    pub(super) key: Vec<u8>,
-    tombstone: bool,
-}
-
 /// One step of a pass.
-struct Pass<'a> {
+pub(super) struct Pass<'a> {
     /// Below this cursor, the pass has deleted all its garbage: each of its keys has at most one version there, unless
     /// the pass spares deletions or the key's rows are corrupt.
-    cursor: RevisionPair,
+    pub(super) cursor: RevisionPair,
     /// The revision at which the pass is done.
-    target: Revision,
-    rule: Rule<'a>,
+    pub(super) target: Revision,
+    pub(super) rule: Rule<'a>,
     /// About how many versions the step visits. It bounds the commit, for which a flush may have to wait.
-    rows_max: usize,
+    pub(super) rows_max: usize,
 }
 
 /// Which versions a pass may delete.
-enum Rule<'a> {
+pub(super) enum Rule<'a> {
     /// Those of all keys, up to the target.
     Expire,
-    /// Those of each key up to its own oldest retained revision, which lies ahead of the cursor only in a gap.
-    Retire(&'a OldestRetained),
+    /// Those of each key up to its own oldest retained revision, which lies ahead of the cursor only in a gap. And of
+    /// the keys in the map, those that end with the given visit.
+    Retire(&'a OldestRetained, &'a HashMap<Vec<u8>, RevisionPair>),
     /// Those of one range: only the replaced ones, or with `Deleted` also each tombstone and the put before it.
     Evict(&'a KeyRange, OldVersions),
 }
 
 impl Pass<'_> {
-    /// The revision C for a key; `None` if the pass leaves the key alone.
-    fn compacted_for(&self, key: &[u8]) -> Option<Revision> {
+    /// The revision C for a visit; `None` if the pass leaves its key alone.
+    fn compacted_for(&self, Visit { at, key, .. }: &Visit) -> Option<Revision> {
         match self.rule {
             Rule::Expire => Some(self.target),
-            Rule::Retire(oldest_retained) => Some(oldest_retained.of(key).min(self.target)),
+            Rule::Retire(_, drops) if drops.get(key) == Some(at) => Some(self.target),
+            Rule::Retire(oldest_retained, _) => Some(oldest_retained.of(key).min(self.target)),
             Rule::Evict(range, _) if range.contains(key) => Some(self.target),
             Rule::Evict(..) => None,
         }
@@ -117,11 +114,11 @@ impl Pass<'_> {
 }
 
 /// The outcome of a step.
-struct Swept {
+pub(super) struct Swept {
     /// Where the next step of the pass begins.
-    cursor: RevisionPair,
-    visits: Vec<Visit>,
-    report: SweepReport,
+    pub(super) cursor: RevisionPair,
+    pub(super) visits: Vec<Visit>,
+    pub(super) report: SweepReport,
 }
 
 /// The garbage of one key.
@@ -142,71 +139,48 @@ fn is_garbage(at: RevisionPair, visited: &Visit, compacted: Revision) -> bool {
     at.main < compacted && (is_replaced || is_tombstone)
 }
 
-/// Runs one step of `expire`, or of `retire` once `expire` has caught up. Returns the new `meta`; the caller commits.
-///
-/// `expire` goes first, because `retire` would move rows that are about to be deleted.
-pub(crate) fn step(
-    txn: &DbTxn<'_>,
-    before: &Meta,
-    compacted: Revision,
-    rows_max: usize,
-    moves: &MovePlan,
-) -> Result<(Meta, SweepReport), Error> {
-    let kept = KeptHistory::read_in(txn.redb, before)?;
-    let expires_upto = kept.as_ref().map_or(compacted, |kept| kept.oldest_retained.min(compacted));
-    let has_caught_up = before.cursor.main >= expires_upto.min(before.applied.revision);
-
-    let mut meta = *before;
-    let report = match kept {
-        Some(kept) if has_caught_up => retire(txn, &mut meta, kept, compacted, rows_max, moves)?,
-        _ => expire(txn, &mut meta, expires_upto, rows_max)?,
-    };
-
+/// Writes `meta`, with the cursors of a step.
+pub(super) fn write_meta(txn: &DbTxn<'_>, meta: &Meta) -> Result<(), Error> {
     failpoint!(SweepCursor, Err);
-    meta.write(txn.redb)?;
-    Ok((meta, report))
-}
-
-/// Deletes the garbage of all keys, towards the revision `target`.
-fn expire(txn: &DbTxn<'_>, meta: &mut Meta, target: Revision, rows_max: usize) -> Result<SweepReport, Error> {
-    let pass = Pass { cursor: meta.cursor, target, rule: Rule::Expire, rows_max };
-    let swept = run(txn, meta, &pass)?;
-
-    meta.cursor = swept.cursor;
-    Ok(swept.report)
-}
-
-/// Towards `compacted`, deletes the garbage of excluded keys, and moves the old rows of all others to `kept_index`.
-fn retire(
-    txn: &DbTxn<'_>,
-    meta: &mut Meta,
-    mut kept: KeptHistory,
-    compacted: Revision,
-    rows_max: usize,
-    moves: &MovePlan,
-) -> Result<SweepReport, Error> {
-    // Either half of the work may be behind: a new gap sends `retire_cursor` back, and `moved_upto` is low in a file
-    // from an earlier release or another member. Below the cursor of `expire`, nothing is left to do.
-    let behind = kept.retire_cursor.min(meta.moved_upto);
-    let cursor = meta.cursor.max(RevisionPair { main: behind, sub: 0 });
-    let oldest_retained = kept.oldest_retained_by_key(compacted);
-    let pass = Pass { cursor, target: compacted, rule: Rule::Retire(&oldest_retained), rows_max };
-    let swept = run(txn, meta, &pass)?;
-    let reached = swept.cursor.main;
-
-    kept.retire_cursor = kept.retire_cursor.max(reached);
-    kept.write(txn.redb)?;
-
-    // The rows that earlier changes have ended were moved when the pass first came by.
-    let (_, unmoved) = swept.visits.split_at(swept.visits.partition_point(|visit| visit.at.main < meta.moved_upto));
-
-    // Reads below `moved_upto` search `kept_index` too, so it must rise in the commit that moves the rows.
-    meta.moved_upto = meta.moved_upto.max(reached);
-    move_rows::move_ended(txn, meta, unmoved, reached, moves)?;
-    Ok(swept.report)
+    meta.write(txn.redb)
 }
 
 impl Db {
+    /// Runs one step of `expire`, or of `retire` once `expire` has caught up, in one durable commit. It visits the next
+    /// `rows_max` or so versions up to `compacted`. Errors, all fatal: `Io`, `Corrupt`.
+    ///
+    /// `expire` goes first, because `retire` would move rows that are about to be deleted.
+    pub(crate) fn sweep(
+        &self,
+        compacted: Revision,
+        rows_max: usize,
+        rule: Option<&SweepRule>,
+    ) -> Result<SweepReport, Error> {
+        let rows_max = rows_max.max(1);
+        let reader = self.reader()?;
+        let kept = reader.kept().cloned();
+        let target = kept.as_ref().map_or(compacted, |kept| kept.oldest_retained.min(compacted));
+        let changed_upto = kept.as_ref().map_or(compacted, |kept| kept.rule.unwrap_or_default().changed_upto);
+        if let Some(kept) = kept
+            && reader.swept() >= target.min(reader.applied().revision)
+        {
+            return self.retire(reader, kept, compacted, rows_max, rule);
+        }
+
+        drop(reader);
+        self.commit(|txn, before| {
+            let mut meta = *before;
+            let swept =
+                run(txn, &mut meta, &Pass { cursor: before.cursor, target, rule: Rule::Expire, rows_max }, None)?;
+            meta.cursor = swept.cursor;
+            if meta.cursor.main >= changed_upto {
+                meta.features = meta.features.with(Feature::VersionRule, false);
+            }
+            write_meta(txn, &meta)?;
+            Ok((meta, swept.report))
+        })
+    }
+
     /// Deletes these versions of `range` towards `target`, which must be compacted and flushed. Visits about `rows_max`
     /// versions. Returns the revision at which the range's kept history now begins.
     ///
@@ -231,7 +205,8 @@ impl Db {
             let cursor = RevisionPair { main: Revision(kept.begins_of(range, versions).0 + skipped), sub: 0 };
 
             let mut meta = *before;
-            let swept = run(txn, &mut meta, &Pass { cursor, target, rule: Rule::Evict(range, versions), rows_max })?;
+            let pass = Pass { cursor, target, rule: Rule::Evict(range, versions), rows_max };
+            let swept = run(txn, &mut meta, &pass, None)?;
             let begins = if swept.report.done { target } else { Revision(swept.cursor.main.0 - skipped) };
 
             kept.add_evicted(HistoryGap::evicted(range.clone(), begins, versions));
@@ -243,25 +218,32 @@ impl Db {
 }
 
 /// Runs one step of any pass: reads the next versions from `changes`, and deletes the garbage of their keys. Updates
-/// the sizes and checksums in `meta`. The caller stores the cursor.
+/// the sizes and checksums in `meta`. The caller stores the cursor. It passes `visits` if it has read all versions up to the
+/// target already.
 ///
 /// Each table loses its rows in key order, and neighbours together (`schema/sorted_edits.rs`). So a commit changes each
 /// page once, and a page that has left redb's cache is not read and written again.
-fn run(txn: &DbTxn<'_>, meta: &mut Meta, pass: &Pass<'_>) -> Result<Swept, Error> {
+pub(super) fn run(
+    txn: &DbTxn<'_>,
+    meta: &mut Meta,
+    pass: &Pass<'_>,
+    visits: Option<Vec<Visit>>,
+) -> Result<Swept, Error> {
     let mut index = IndexTables::open(txn, meta)?;
     let mut changes = Rows::open(txn, TableId::Changes, &meta.sums)?;
 
     // `meta.applied` is the state of the last flush. Later revisions wait for a later step.
     let upto = pass.target.min(meta.applied.revision);
-    let visits = next_visits(&index, &changes, pass.cursor, upto, pass.rows_max)?;
+    let has_all = visits.is_some();
+    let visits = visits.map_or_else(|| next_visits(&index, &changes, pass.cursor, upto, pass.rows_max), Ok)?;
     let last = visits.last().map(|visit| visit.at.main);
-    let done = last.is_none_or(|last| last >= upto);
+    let done = has_all || last.is_none_or(|last| last >= upto);
 
     // A key's newest visit at or below its C decides: it replaces the key's other visits, and whatever earlier steps
     // have left of the key.
     let mut newest_by_key: Vec<(&Visit, Revision)> = Vec::new();
     for visit in visits.iter().rev() {
-        if let Some(compacted) = pass.compacted_for(&visit.key)
+        if let Some(compacted) = pass.compacted_for(visit)
             && visit.at.main <= compacted
         {
             newest_by_key.push((visit, compacted));

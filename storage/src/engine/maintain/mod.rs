@@ -61,6 +61,7 @@ use crate::engine::{corruption, space};
 use crate::memtable::Memtable;
 use crate::model::error::Error;
 use crate::model::types::Revision;
+use crate::wal::LogVersion;
 
 /// The interval between checks of free space. They also run while idle, because other programs use the disk too.
 const RETRY: Duration = Duration::from_millis(500);
@@ -208,6 +209,9 @@ impl Maintenance<'_> {
             self.defragmentation.abandon(self.shared, Error::Stopped);
         }
         self.end_pins();
+        if self.shared.sequencer.knows(LogVersion::VERSION_RULE) {
+            self.shared.published().retention.finalize_rule();
+        }
         self.defragmentation.record_space(self.shared);
         let old_db_is_gone = self.defragmentation.let_go(self.shared);
         if old_db_is_gone && self.shared.published().disk.sizes().beside_bytes > self.defragmentation.bytes() {
@@ -234,7 +238,7 @@ impl Maintenance<'_> {
             urgent_defragmentation: self.defragmentation.comes_first(),
             defragmentation: self.defragmentation.is_running(),
             scrub: !self.shared.requests.scrubs.is_empty(),
-            policy: head.retention.policy_waits(),
+            policy: head.retention.policy_waits() || head.retention.erasure_is_due(),
             compression: head.compression_asked.is_some(),
             measurement: head.disk.waits().measurements_done < head.disk.waits().measurements_asked,
             sweep: if head.retention.sweep_is_due() { Some(head.retention.droppable()) } else { None },
@@ -392,7 +396,8 @@ fn sweep(shared: &Shared, droppable: Revision, within: &RangeInclusive<usize>, r
     failpoint!(Sweep, Err);
     // If space is scarce, a smaller step may fit.
     *rows = commit_space::reserve_sweep(shared, *rows)?;
-    let report = db.sweep(droppable, *rows)?;
+    let rule = shared.published().retention.version_rule().cloned();
+    let report = db.sweep(droppable, *rows, rule.as_ref())?;
     shared.meters.swept(droppable, report, begun, shared.clock.monotonic(), shared.clock.wall_ms());
     publish(shared, |_| {})?;
 

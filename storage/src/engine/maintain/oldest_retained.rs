@@ -23,7 +23,7 @@ use crate::model::types::Revision;
 /// The most changes that a step visits.
 const STEP_ROWS: usize = 100_000;
 
-/// Stores a new policy if one is pending. Otherwise drops the versions that are too old, counts the rest, and drops
+/// Stores a new policy or an erasure if one is pending. Otherwise drops the versions that are too old, counts the rest, and drops
 /// more if space demands it.
 ///
 /// A crash leaves the old `KeptHistory` row or the new one, with all versions that this row promises. Errors:
@@ -32,6 +32,10 @@ pub(super) fn follow(shared: &Shared) -> Result<(), Error> {
     let change = shared.published().retention.policy_change().clone();
     if change != PolicyChange::Unchanged {
         return store_policy(shared, &change);
+    }
+
+    if shared.published().retention.erasure_is_due() {
+        return store_erasure(shared);
     }
 
     let now = shared.clock.monotonic();
@@ -59,13 +63,30 @@ pub(super) fn follow(shared: &Shared) -> Result<(), Error> {
 fn store_policy(shared: &Shared, change: &PolicyChange) -> Result<(), Error> {
     let view = shared.view();
     let old = view.sources.db.kept();
+    let rule = shared.published().retention.rule_progress();
     let kept = match change {
-        PolicyChange::Keep(policy) => Some(KeptHistory::with_policy(old, policy.clone(), view.compacted)),
+        PolicyChange::Keep(policy) => {
+            let mut kept = KeptHistory::with_policy(old, policy.clone(), view.compacted);
+            kept.rule = rule;
+            Some(kept)
+        }
         PolicyChange::KeepNothing | PolicyChange::Unchanged => None,
     };
     store(shared, old, kept.as_ref())?;
     shared.publish_db(|head| head.retention.record_stored(change));
     Ok(())
+}
+
+/// Raises the oldest retained revision to that of a compaction that has ended the kept history. So the sweep need not
+/// wait for the flush of that command.
+fn store_erasure(shared: &Shared) -> Result<(), Error> {
+    let head = shared.published();
+    let Some(old) = head.retention.kept().cloned() else { return Ok(()) };
+    let mut kept = old.clone();
+    kept.raise_oldest_retained(head.retention.erased());
+    kept.erasure = head.retention.erasure();
+    drop(head);
+    store(shared, Some(&old), Some(&kept))
 }
 
 /// Raises the oldest retained revision past the versions that are too old.

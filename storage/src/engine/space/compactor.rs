@@ -17,7 +17,7 @@ use crate::mvcc::apply::State;
 use crate::mvcc::apply::command::Command;
 
 /// The key by which apiservers agree who compacts.
-pub(crate) const COMPACTOR_KEY: &[u8] = b"compact_rev_key";
+pub const COMPACTOR_KEY: &[u8] = b"compact_rev_key";
 /// Its value is a revision in decimal.
 const VALUE_BYTES_MAX: usize = 32;
 /// The puts that may pass a full store between two compactions. A client that never compacts gains no space by them.

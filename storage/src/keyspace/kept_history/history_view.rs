@@ -3,18 +3,19 @@
 use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 
 use crate::db::Tombstones;
 use crate::keyspace::Keyspace;
 use crate::keyspace::handles::ServerHandle;
+use crate::keyspace::kept_history::unswept::{KeyFate, RuleInView};
 use crate::model::error::Error;
-use crate::model::history::{HistoryGap, OldestRetained};
+use crate::model::history::{HistoryErasure, HistoryGap, OldestRetained};
 use crate::model::permit::ReadPermit;
 use crate::model::reply::KeyValue;
-use crate::model::request::{At, Key, KeyRange};
+use crate::model::request::{At, KeyRange};
 use crate::model::types::{Revision, RevisionPair};
 use crate::mvcc::apply::time::StoreTime;
 use crate::mvcc::apply::txn::check_at;
@@ -33,6 +34,10 @@ pub struct HistoryView {
     keyspace: Keyspace,
     sources: Sources,
     retained: OldestRetained,
+    /// `None` in a library, and until a server's rule applies.
+    rule: Option<RuleInView>,
+    selective_below: Revision,
+    erasure: Option<HistoryErasure>,
     oldest_retained_if_quiet: Revision,
     current: Revision,
     bytes_max: u64,
@@ -95,15 +100,24 @@ impl ServerHandle<'_> {
             .kept()
             .map_or(OldestRetained::even(head.compacted), |kept| kept.oldest_retained_by_key(head.compacted));
         retained.gaps.extend(head.sources.memtables().flat_map(|memtable| memtable.read().forgotten.clone()));
-        let of_all_keys = retained.gaps.iter().filter(|gap| !gap.is_evicted() && gap.range == KeyRange::all());
-        retained.of_all_keys =
-            of_all_keys.map(|gap| gap.begins).fold(retained.of_all_keys.max(Revision::FIRST), Revision::max);
+        retained.of_all_keys = retained.of_all_keys.max(head.retention.erased()).max(Revision::FIRST);
         retained.gaps.retain(|gap| gap.begins > retained.of_all_keys);
+
+        let progress = head.retention.rule_progress().unwrap_or_default();
+        let rule = head.retention.version_rule().map(|given| RuleInView {
+            rule: Arc::clone(&given.rule),
+            cursor: progress.cursor_of(given),
+            compacted: head.compacted,
+        });
+        let is_selective = rule.as_ref().is_some_and(|applied| applied.rule.is_selective());
         HistoryView {
             keyspace: self.0.unowned(),
             sources: head.sources.clone(),
             oldest_retained_if_quiet: retained.of_all_keys,
             retained,
+            rule,
+            selective_below: if is_selective { head.compacted } else { progress.selective_upto },
+            erasure: head.retention.erasure(),
             current: head.revision,
             time: head.time,
             last_time: Mutex::new(None),
@@ -154,11 +168,15 @@ impl HistoryView {
         (self.sources.db.old_bytes(), self.bytes_max)
     }
 
-    /// The gap of a key among the leases or events of a cluster beside `/registry/`. `gaps` lacks these routine ones.
-    pub fn cluster_gap(&self, key: &[u8]) -> Option<HistoryGap> {
-        let skips = &self.retained.clusters;
-        let folder = KeyRange::prefix(Key::copy_of(skips.folder_of(key)?).ok()?);
-        (skips.begins > self.oldest_retained()).then(|| HistoryGap::excluded(folder, skips.begins))
+    /// Below this revision, a server has kept the old versions of Kubernetes' objects only. Any other key may have
+    /// existed there although a read does not find it.
+    pub fn selective_below(&self) -> Revision {
+        self.selective_below
+    }
+
+    /// The last compaction of a server that was not routine, and has dropped kept history.
+    pub fn erasure(&self) -> Option<HistoryErasure> {
+        self.erasure
     }
 
     /// The gaps that meet a range.
@@ -251,12 +269,35 @@ impl HistoryView {
         let stays = pair.main >= oldest_retained
             || !found.is_tombstone()
                 && (at > oldest_retained || at_oldest_retained()?.is_some_and(|seen| seen.revision_pair() == pair));
-        Ok(stays.then_some(PastVersion(found)))
+        if !stays || self.fate_of_key(&found)?.drops(pair) {
+            return Ok(None);
+        }
+        Ok(Some(PastVersion(found)))
     }
 
-    /// A version with its value.
-    pub fn fetch(&self, version: &PastVersion) -> Result<KeyValue, Error> {
-        self.keyspace.while_open(|| self.sources.key_value(&version.0))
+    /// What the sweep has yet to do with the key of an old version.
+    fn fate_of_key(&self, found: &FoundVersion) -> Result<KeyFate, Error> {
+        match &self.rule {
+            Some(rule) if found.revision_pair().main < rule.compacted => {
+                let key = found.key();
+                rule.fate_of_key(&self.sources, &self.keyspace.inner.unswept_keys, key, self.retained.of(key))
+            }
+            _ => Ok(KeyFate::default()),
+        }
+    }
+
+    /// A version with its value. Errors: `Compacted` if a server has kept the version without its value.
+    pub fn fetch(&self, PastVersion(version): &PastVersion) -> Result<KeyValue, Error> {
+        self.keyspace.while_open(|| {
+            let found = self.sources.key_value(version)?;
+            if let Some(rule) = &self.rule
+                && !version.is_tombstone()
+                && !rule.keeps(&self.sources, version, &found.value, self.fate_of_key(version)?)?
+            {
+                return Err(Error::value_not_kept(version.revision_pair().main, rule.compacted));
+            }
+            Ok(found)
+        })
     }
 
     /// The first `limit` revision pairs within `revision_range` at which `wanted` keys of a range changed, with those keys.
@@ -349,7 +390,10 @@ impl HistoryView {
             }
             for source in sources {
                 let goes_on = match source {
-                    None => self.sources.db.each_in_order(revision_range, newest_first, &mut meet)?,
+                    None => self
+                        .sources
+                        .db
+                        .each_in_order(revision_range, newest_first, &mut |at, owner| meet(at, &owner.key))?,
                     Some(part) => {
                         let changes = &part.read().changes;
                         let begin = changes

@@ -68,8 +68,7 @@ impl Keyspace {
             is_closed: AtomicBool::new(false),
             refusals_at_close: OnceLock::new(),
             auto_compaction: Mutex::default(),
-            compaction_rule: Mutex::default(),
-            plaintext: Mutex::default(),
+            unswept_keys: Mutex::default(),
             compacted_at_open,
         });
 

@@ -10,7 +10,6 @@ use crate::engine::queue::QueueSlot;
 use crate::keyspace::Keyspace;
 use crate::keyspace::committed::Committed;
 use crate::keyspace::handles::ServerHandle;
-use crate::keyspace::kept_history::compaction_plan::CompactionPlan;
 use crate::keyspace::leases::{done, granted};
 use crate::keyspace::pending::Pending;
 use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
@@ -18,7 +17,7 @@ use crate::model::access::{Access, AccessChange, Caller, Judged};
 use crate::model::error::Error;
 use crate::model::permit::ToTheEnd;
 use crate::model::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnReply};
-use crate::model::request::{DeleteRange, Put, Txn};
+use crate::model::request::{DeleteRange, KeyRange, Put, Txn};
 use crate::model::types::{LeaseId, Revision};
 use crate::mvcc::apply::command::{BUMP_UNIT, Command};
 use crate::mvcc::apply::deferred_reads::Settled;
@@ -75,9 +74,51 @@ impl OnBehalf<'_> {
         self.send(Command::ChangeAccess(Box::new(change)), revision)
     }
 
-    /// Compacts or forgets, as planned. Needs the role `root`. Begins when it is polled.
-    pub fn compact(self, plan: CompactionPlan) -> Pending<Judged<Revision>> {
-        Pending::new(plan.run(self.keyspace.unowned(), Some(self.caller)))
+    /// Needs the role `root`, as the next two do. Each begins when it is polled.
+    pub fn compact(self, upto: Revision) -> Pending<Judged<Revision>> {
+        self.send_compaction(upto, Command::Compact(upto.0), revision)
+    }
+
+    /// Replies with the compacted revision.
+    pub fn forget(self, range: KeyRange, upto: Revision) -> Pending<Judged<Revision>> {
+        self.send_compaction(upto, Command::Forget(range, upto.0), revision)
+    }
+
+    /// Like `compact`, and leaves no kept history below `upto`. That also holds if the error is `Compacted` because
+    /// `upto` is the compacted revision already.
+    pub fn compact_and_erase(self, upto: Revision) -> Pending<Judged<Revision>> {
+        let keyspace = self.keyspace.unowned();
+        let head = keyspace.inner.shared.published();
+        // Other members may keep history even if this one does not.
+        let may_keep = head.retention.kept().is_some() || keyspace.inner.shared.sequencer.is_shared();
+        let is_outdated = upto < head.compacted;
+        drop(head);
+        if is_outdated || !may_keep {
+            return self.compact(upto);
+        }
+
+        let erased = self.send_compaction(upto, Command::Forget(KeyRange::all(), upto.0), done);
+        Pending::new(async move {
+            match erased.await? {
+                Ok((compacted, false)) => Err(Error::Compacted { asked: upto.0, compacted: compacted.0 }),
+                judged => Ok(judged.map(|_| keyspace.revision())),
+            }
+        })
+    }
+
+    /// Sends a command once the watches that are up to date have all their events up to `upto`.
+    fn send_compaction<T: Send + 'static>(
+        self,
+        upto: Revision,
+        command: Command,
+        pick: fn(Reply) -> Option<T>,
+    ) -> Pending<Judged<T>> {
+        let keyspace = self.keyspace.unowned();
+        let caller = self.caller;
+        Pending::new(async move {
+            keyspace.inner.hub.wait_for(upto.min(keyspace.revision())).await;
+            keyspace.server().on_behalf_of(caller).send(command, pick).await
+        })
     }
 
     /// Raises the revision to that of a recovery from `seen`, which also covers what another store has written since

@@ -1,5 +1,6 @@
-//! What a server sets and asks beside its clients' requests: recovery, the compaction rule, lost files and the clock.
+//! What a server sets and asks beside its clients' requests: recovery, the rule for old versions, lost files and the clock.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -7,17 +8,16 @@ use crate::engine::shared::{Published, Shared};
 use crate::engine::space::{DiskCondition, offer_space};
 use crate::engine::watch::WatchStream;
 use crate::keyspace::handles::ServerHandle;
-use crate::keyspace::kept_history::compaction_plan::{CompactionCause, CompactionPlan, CompactionRule};
 use crate::keyspace::leases::done;
 use crate::keyspace::pending::Pending;
 use crate::locks::lock;
 use crate::model::error::Error;
-use crate::model::permit::{ReadPermit, ToTheEnd};
+use crate::model::history::{SweepRule, VersionRule};
 use crate::model::types::Revision;
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::recovery::RecoveredState;
 use crate::mvcc::apply::time::ClockCorrection;
-use crate::wal::DirectoryLoss;
+use crate::wal::{DirectoryLoss, LogVersion};
 
 impl ServerHandle<'_> {
     /// For the server of a single node. A write times out also on a sound disk, unless it deletes a range or a lease.
@@ -34,7 +34,7 @@ impl ServerHandle<'_> {
 
     /// Logs the raise of the revision, if a recovery has asked for one. Replies with the new revision.
     ///
-    /// A server calls this when it has caught up, and before it serves. Blocks as `plan_compaction` does.
+    /// A server calls this when it has caught up, and before it serves.
     pub fn raise_revision(self) -> Option<Pending<Revision>> {
         let head = self.0.inner.shared.published();
         let recovered = head.pending_raise?;
@@ -56,17 +56,8 @@ impl ServerHandle<'_> {
         let now_ms = self.0.inner.shared.clock.wall_ms();
         let to = recovered.or_higher(current, now_ms).raised(now_ms);
 
-        // The raise compacts without the rule, so an automatic compaction first drops what must not be kept.
-        let plan = self.0.plan_compaction(current.revision, CompactionCause::Automatic, &ToTheEnd);
         let keyspace = self.0.unowned();
         Pending::new(async move {
-            // An alarm or corruption may refuse it, and must not stop a recovery. The next compaction makes up for it.
-            if let Ok(plan) = plan
-                && let Err(Error::OutcomeUnknown) = plan.run(keyspace.unowned(), None).await
-            {
-                return Err(Error::OutcomeUnknown);
-            }
-
             let compacted = keyspace.inner.shared.published().compacted;
             if compacted > current.revision {
                 // Another member has raised it meanwhile.
@@ -88,20 +79,11 @@ impl ServerHandle<'_> {
         offer_space(&self.0.inner.shared, is_open)
     }
 
-    /// Sets what the compactions that this server plans keep. The rule is not stored.
-    pub fn set_compaction_rule(self, rule: CompactionRule) {
-        *lock(&self.0.inner.compaction_rule) = Some(rule);
-    }
-
-    /// Applies that rule to a compaction at `revision`, and changes nothing. A member must have caught up. Blocks while
-    /// it reads the changes since the last compaction. Errors: `Io`, `Corrupt`; those of `permit`.
-    pub fn plan_compaction(
-        self,
-        revision: Revision,
-        cause: CompactionCause,
-        permit: &dyn ReadPermit,
-    ) -> Result<CompactionPlan, Error> {
-        self.0.plan_compaction(revision, cause, permit)
+    /// Sets which old versions become kept history. Call it before `keep_history`, which stores since when it applies.
+    pub fn set_version_rule(self, rule: Arc<dyn VersionRule>) {
+        let shared = &self.0.inner.shared;
+        let rule = SweepRule { rule, is_provisional: !shared.sequencer.knows(LogVersion::VERSION_RULE) };
+        shared.publish_db(|head| head.retention.set_rule(rule, self.0.inner.compacted_at_open));
     }
 
     /// True while the volume lacks the space for half of the ballast.

@@ -112,6 +112,8 @@ pub(crate) struct State {
     pub(crate) alarms: BTreeSet<(MemberId, AlarmRow)>,
     pub(crate) writers: BTreeMap<MemberId, WriterRow>,
     pub(crate) access: Arc<Access>,
+    /// The revision of the last `Forget` of all keys that this process has applied; 0 if there was none.
+    pub(crate) erased: Revision,
     last_mark_ms: u64,
 }
 
@@ -291,7 +293,10 @@ impl State {
             self.compact(upto)?;
         }
         let begins = self.applied.compacted;
-        if !range.is_empty() {
+        if *range == KeyRange::all() {
+            self.erased = begins;
+            sources.active.write().erased = begins;
+        } else if !range.is_empty() {
             sources.active.write().forgotten.push(HistoryGap::excluded(range.clone(), begins));
         }
         Ok(Reply::Done(begins, compacts))
@@ -446,6 +451,7 @@ impl State {
             alarms: tables.alarms.into_iter().collect(),
             writers: tables.writers,
             access: Arc::new(tables.access),
+            erased: Revision(0),
             last_mark_ms: tables.last_mark_ms,
         }
     }

@@ -153,7 +153,7 @@ fn a_transfer_has_the_bytes_of_a_file_without_the_table() {
     let received = Path::new("/received");
     transfer::receive(&disk_of(&machine), received, 1 << 20, sent.iter().map(Ok)).unwrap();
     let db = db::Db::open(&disk_of(&machine), received, 1 << 20).unwrap();
-    while !db.sweep(db.reader().unwrap().applied().compacted, 100).unwrap().done {}
+    while !db.sweep(db.reader().unwrap().applied().compacted, 100, None).unwrap().done {}
     assert_eq!(db.reader().unwrap().partition_rows(), moved);
 }
 

@@ -12,3 +12,4 @@ mod kept_index;
 mod kept_model;
 mod old_marks;
 mod oldest_retained;
+mod rule_model;

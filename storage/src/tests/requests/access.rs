@@ -86,9 +86,8 @@ fn every_touched_key_counts_and_a_refusal_writes_no_frame() {
         let checked = keyspace.server().on_behalf_of(named("ann")).commit_txn(untaken(Op::Txn(untaken(op.clone()))));
         assert_eq!(checked.wait().unwrap().err(), Some(AccessError::Denied), "{op:?}");
     }
-    let plan = keyspace.plan_compaction(crate::Revision(1), crate::upkeep::CompactionCause::Client, &crate::ToTheEnd);
     assert_eq!(
-        keyspace.server().on_behalf_of(named("ann")).compact(plan.unwrap()).wait().unwrap(),
+        keyspace.server().on_behalf_of(named("ann")).compact_and_erase(crate::Revision(1)).wait().unwrap(),
         Err(AccessError::Denied)
     );
     assert_eq!(keyspace.status().applied, applied);

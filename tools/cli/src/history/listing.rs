@@ -163,8 +163,7 @@ pub(crate) fn diff(args: &DiffArgs) -> Result<(), CommandError> {
         inquiry.print_heading(heading, &resolved, from.revision.min(to.revision))?;
         let mut differences = inquiry.client.differences(&inquiry.selection.keys, from.revision, to.revision).await?;
         while let Some(change) = differences.next().await? {
-            let story =
-                inquiry.story(change).filter(|story| story.verb != "changed" || !story.changes.fields.is_empty());
+            let story = inquiry.story(change).filter(|story| story.verb != "changed" || story.has_news());
             story.iter().try_for_each(|story| inquiry.print_story(story, &mut None))?;
         }
         inquiry.warn_of_later_gaps(&resolved, from.revision.min(to.revision)).await

@@ -30,6 +30,7 @@ pub(super) fn line(report: &StoreReport, client: &Client) -> String {
             "live_bytes": space.map(live_bytes),
             "old_revision_bytes": space.map(|space| space.old_revision_bytes),
             "history_bytes": space.map(|space| space.history_bytes),
+            "history_erased_ms": space.map(|space| space.history_erased_ms).filter(|time_ms| *time_ms > 0),
             "is_counted": space.map(|space| space.is_counted),
         },
         "alarms": alarms(status),

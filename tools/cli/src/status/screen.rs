@@ -79,7 +79,11 @@ fn space(report: &StoreReport) -> Vec<Vec<String>> {
     let percent = space.used_bytes.saturating_mul(100) / space.limit_bytes.max(1);
     let [used, most] = [space.used_bytes, space.limit_bytes].map(size::text);
     let [at_most, at_least, about] = if space.is_counted { [""; 3] } else { ["at most ", "at least ", "about "] };
-    let history = format!("{about}{}", size::text(space.history_bytes));
+    let mut history = format!("{about}{}", size::text(space.history_bytes));
+    if space.history_erased_ms > 0 {
+        let time = when::full(space.history_erased_ms);
+        history += &format!("; a compaction erased it below revision {} at {time}", space.history_erased_below);
+    }
     vec![
         fact("space", format!("{used} in use, {percent} % of the {most} that {limit} allows; {on_disk} on disk")),
         fact("  live data", format!("{at_most}{}", size::text(live_bytes(space)))),

@@ -293,6 +293,7 @@ impl ApiClient {
     }
 
     pub async fn versions(&self, request: pb::VersionsRequest) -> Result<ChangeReader, Status> {
+        let request = pb::VersionsRequest { marks_not_kept: true, ..request };
         self.stream("/sternpost.v1.History/Versions", request).await.map(ChangeReader::new)
     }
 
@@ -310,7 +311,8 @@ impl ApiClient {
     }
 
     pub async fn differences(&self, keys: &pb::Keys, from: i64, to: i64) -> Result<ChangeReader, Status> {
-        let request = pb::DifferencesRequest { keys: Some(keys.clone()), from, to, marks_corrupt: false };
+        let request =
+            pb::DifferencesRequest { keys: Some(keys.clone()), from, to, marks_corrupt: false, marks_not_kept: true };
         self.stream("/sternpost.v1.History/Differences", request).await.map(ChangeReader::new)
     }
 
@@ -321,7 +323,8 @@ impl ApiClient {
         from: i64,
         to: i64,
     ) -> Result<ChangeReader, Status> {
-        let request = pb::DifferencesRequest { keys: Some(keys.clone()), from, to, marks_corrupt: true };
+        let request =
+            pb::DifferencesRequest { keys: Some(keys.clone()), from, to, marks_corrupt: true, marks_not_kept: true };
         self.stream("/sternpost.v1.History/Differences", request).await.map(ChangeReader::new)
     }
 
@@ -353,31 +356,39 @@ impl ApiClient {
 
     /// The keys at a revision, without values.
     pub(crate) async fn living(&self, keys: pb::Keys, revision: i64) -> Result<ChangeReader, Status> {
-        let request = pb::RangeRequest { keys: Some(keys), revision, keys_only: true, with_deleted: false };
+        let request = pb::RangeRequest { keys: Some(keys), revision, keys_only: true, ..Default::default() };
         self.stream("/sternpost.v1.History/Range", request).await.map(ChangeReader::new)
     }
 
+    /// The keys at a revision. A value that is not kept is marked.
     pub(crate) async fn range(&self, keys: pb::Keys, revision: i64) -> Result<ChangeReader, Status> {
-        let request = pb::RangeRequest { keys: Some(keys), revision, keys_only: false, with_deleted: false };
+        let request = pb::RangeRequest { keys: Some(keys), revision, marks_not_kept: true, ..Default::default() };
         self.stream("/sternpost.v1.History/Range", request).await.map(ChangeReader::new)
     }
 
     /// The keys that have any history, without values.
     pub async fn known(&self, keys: pb::Keys) -> Result<ChangeReader, Status> {
-        let request = pb::RangeRequest { keys: Some(keys), revision: 0, keys_only: true, with_deleted: true };
+        let request = pb::RangeRequest { keys: Some(keys), keys_only: true, with_deleted: true, ..Default::default() };
         self.stream("/sternpost.v1.History/Range", request).await.map(ChangeReader::new)
     }
 
     pub async fn get(&self, key: Bytes, revision: i64) -> Result<Option<KeyValue>, Status> {
-        Ok(self.range(one_key(key), revision).await?.all().await?.pop().and_then(|found| found.after))
+        match self.range(one_key(key), revision).await?.all().await?.pop() {
+            Some(found) if found.after_is_not_kept => Err(status::value_not_kept()),
+            found => Ok(found.and_then(|found| found.after)),
+        }
     }
 
-    /// What `read` makes of each key at its revision; an empty value stands for a missing key.
+    /// What `read` makes of each key at its revision; an empty value stands for a missing key or value.
     pub(crate) async fn read_each<T>(&self, keys: &[(Bytes, i64)], read: fn(&KeyValue) -> T) -> Result<Vec<T>, Status> {
         let mut all = Vec::new();
         for some in keys.chunks(READS_AT_ONCE) {
-            let reads: Vec<_> = some.iter().map(|(key, revision)| self.get(key.clone(), *revision)).collect();
-            all.extend(try_join_all(reads).await?.into_iter().map(|found| read(&found.unwrap_or_default())));
+            let reads = some
+                .iter()
+                .map(|(key, revision)| async { self.range(one_key(key.clone()), *revision).await?.all().await });
+            for mut found in try_join_all(Vec::from_iter(reads)).await? {
+                all.push(read(&found.pop().and_then(|found| found.after).unwrap_or_default()));
+            }
         }
         Ok(all)
     }

@@ -16,7 +16,6 @@ use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
 use prost::Message;
 use rpc_wire::codec::EtcdCodec;
 use rpc_wire::pb::etcdserverpb::{TxnRequest, TxnResponse};
-use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::{UNDO_HEADER, status};
 use tonic::body::Body;
 use tonic::server::Grpc;
@@ -166,10 +165,10 @@ impl RangeSide {
         Ok(RangeSide { next: rest.next().await?, rest })
     }
 
-    async fn take(&mut self, key: &[u8]) -> Result<Option<KeyValue>, Status> {
-        let Some(found) = self.next.take_if(|next| next.key == key) else { return Ok(None) };
+    async fn take(&mut self, key: &[u8]) -> Result<pb::Change, Status> {
+        let Some(found) = self.next.take_if(|next| next.key == key) else { return Ok(pb::Change::default()) };
         self.next = self.rest.next().await?;
-        Ok(found.after)
+        Ok(found)
     }
 }
 
@@ -177,8 +176,9 @@ async fn next_difference([old, new]: &mut [RangeSide; 2]) -> Result<Option<pb::C
     while let Some(key) = old.next.iter().chain(&new.next).map(|next| next.key.clone()).min() {
         let before = old.take(&key).await?;
         let after = new.take(&key).await?;
-        if before != after {
-            return Ok(Some(pb::Change { key, before, after, ..pb::Change::default() }));
+        if before.after != after.after {
+            let pb::Change { after_is_corrupt: before_is_corrupt, after_is_not_kept: before_is_not_kept, .. } = before;
+            return Ok(Some(pb::Change { key, before: before.after, before_is_corrupt, before_is_not_kept, ..after }));
         }
     }
     Ok(None)

@@ -1,7 +1,7 @@
 //! Finds the `--etcd-prefix` of each cluster in a store, by a namespace that every cluster has and nobody can delete.
 
 use bytes::Bytes;
-use rpc_state::registry::NAMESPACES;
+use objects::keys::NAMESPACES;
 use storage::shell::quoted;
 use tonic::Status;
 

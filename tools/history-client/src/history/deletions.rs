@@ -6,7 +6,9 @@ use bytes::Bytes;
 use rpc_wire::pb::mvccpb::KeyValue;
 
 use super::facts::{ActionKind, ObjectFacts, is_made_again};
-use super::key_parts::{Ephemeral, KeyParts, TARGET_BYTES_MAX, plain_start};
+use objects::keys::Ephemeral;
+
+use super::key_parts::{KeyParts, TARGET_BYTES_MAX, plain_start};
 use crate::client::detached;
 use crate::when::When;
 use crate::{ApiClient, ClientError, KeySelection, KubeRegistry, pb};
@@ -230,7 +232,7 @@ impl DeletionTally<'_> {
         let folder = registry.folder(&deletion.key);
         match Ephemeral::in_folder(folder) {
             Some(Ephemeral::Event) => return self.sums.events += 1,
-            Some(Ephemeral::Lease) => return self.sums.leases += 1,
+            Some(Ephemeral::Lease | Ephemeral::MasterLease) => return self.sums.leases += 1,
             None => {}
         }
         let mut ungrouped = DeletedGroup::default();

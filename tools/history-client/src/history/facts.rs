@@ -7,7 +7,7 @@ use objects::{ReadableValue, escaped_line, has_kubernetes_magic, value_at};
 use serde_json::Value;
 
 use super::bookkeeping::{MANAGERS, UNDO_MANAGER, are_controllers, is_manual};
-use super::key_parts::Ephemeral;
+use objects::keys::Ephemeral;
 
 /// What an undo does to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Splits a key into the parts that a user knows: namespace, type and name.
 
 use objects::escaped_line;
-use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, folder_of_key, resource_name};
+use objects::keys::{DEFINITIONS, KubeRegistry, NAMESPACES, folder_of_key, resource_name};
 
 /// The segments that make the folder of a key that is no object's.
 const FOLDER_DEPTH: usize = 2;
@@ -16,13 +16,6 @@ pub struct KeyParts {
     /// A type such as `configmaps`, or a folder such as `/app/users/`.
     pub kind: String,
     pub name: String,
-}
-
-/// The objects that Kubernetes writes and deletes all the time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ephemeral {
-    Event,
-    Lease,
 }
 
 impl KeyParts {
@@ -54,16 +47,6 @@ impl KeyParts {
             _ => plural.trim_end_matches('s').to_owned(),
         };
         escaped_line(format!("{kind}{}{}", if object.folder == NAMESPACES { " " } else { "/" }, object.name))
-    }
-}
-
-impl Ephemeral {
-    pub(crate) fn in_folder(folder: &str) -> Option<Ephemeral> {
-        match folder {
-            "events" => Some(Ephemeral::Event),
-            "leases" | "masterleases" | "peerserverleases" => Some(Ephemeral::Lease),
-            _ => None,
-        }
     }
 }
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use objects::keys::{DEFINITIONS, KubeRegistry, ObjectKey};
 use objects::{ReadableValue, escaped_line};
-use rpc_state::registry::{DEFINITIONS, KubeRegistry, ObjectKey};
 use storage::shell;
 
 use super::selection::containing;

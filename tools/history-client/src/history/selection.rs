@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use objects::escaped_line;
-use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, ObjectKey};
+use objects::keys::{DEFINITIONS, Ephemeral, KubeRegistry, NAMESPACES, ObjectKey};
 use storage::{Key, KeyRange, RangeEnd};
 
-use super::key_parts::Ephemeral;
 use crate::{ApiClient, ClientError, one_key, pb, when};
 
 /// A set of keys. The server gets `keys`, and `has` sorts its answer out.
@@ -243,14 +242,17 @@ impl KeySelection {
                     }
                 })
                 .collect();
-            let pb::Gap { begins, begins_ms, is_busy, .. } = **same.first()?;
+            let pb::Gap { begins, begins_ms, is_busy, is_of_other_keys, .. } = **same.first()?;
             let begins = when::moment(pb::Moment { revision: begins, time_ms: begins_ms });
-            let reason = if is_busy { "changed too often to be kept" } else { "skipped or forgotten" };
+            let reason = match (is_busy, is_of_other_keys) {
+                (true, _) => "changed too often to be kept",
+                (false, true) => "without --history-retention, only Kubernetes' objects have history",
+                (false, false) => "skipped or forgotten",
+            };
             Some(format!("{reason} before {begins}: {}", keys.join(", ")))
         };
-        gaps.chunk_by(|one, other| (one.begins, one.is_busy) == (other.begins, other.is_busy))
-            .filter_map(note)
-            .collect()
+        let kind = |gap: &pb::Gap| (gap.begins, gap.is_busy, gap.is_of_other_keys);
+        gaps.chunk_by(|one, other| kind(one) == kind(other)).filter_map(note).collect()
     }
 }
 

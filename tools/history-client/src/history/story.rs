@@ -18,7 +18,7 @@ pub(crate) const UNKNOWN_FIELD: &str = "unknownField";
 /// True for a key below a folder `secrets`, and for a Secret of Kubernetes under any key.
 pub fn is_secret(key: &[u8], value: Option<&ReadableValue>) -> bool {
     let kind = value.and_then(ReadableValue::object).and_then(|object| object.get("kind"));
-    key.split(|byte| *byte == b'/').any(|folder| folder == b"secrets") || kind.is_some_and(|kind| kind == "Secret")
+    objects::keys::may_be_secret(key) || kind.is_some_and(|kind| kind == "Secret")
 }
 
 /// The diff of two stored versions.
@@ -71,6 +71,7 @@ struct StoryJson<'a> {
     revision: Option<i64>,
     time: Option<String>,
     value: Option<Cow<'a, Value>>,
+    value_not_kept: bool,
 }
 
 #[derive(Serialize)]
@@ -89,6 +90,11 @@ impl ChangeStory {
             Some(after) if old.is_none() && (after.version == 1 || change.moment.is_none()) => "created",
             Some(_) => "changed",
         };
+        if change.before_is_not_kept || change.after_is_not_kept {
+            let value = if change.after_is_not_kept { None } else { value };
+            return ChangeStory { change, verb, changes: ValueChanges::default(), old: None, value };
+        }
+
         let mut changes = value.as_ref().map(|new| ValueChanges::between(old.as_ref(), new)).unwrap_or_default();
         if let Some(plain) = value.as_ref().filter(|value| old.is_none() && value.object().is_none()) {
             changes.fields.push(FieldChange { path: String::new(), old: None, new: Some(plain.json()) });
@@ -108,6 +114,16 @@ impl ChangeStory {
         self.change.moment.unwrap_or_default().revision
     }
 
+    /// True if the value before or after the change was not kept, so that no field is known.
+    pub fn lacks_value(&self) -> bool {
+        self.change.before_is_not_kept || self.change.after_is_not_kept
+    }
+
+    /// False if no field has changed.
+    pub fn has_news(&self) -> bool {
+        self.lacks_value() || !self.changes.fields.is_empty()
+    }
+
     /// True if the key had a value before this change, but that version is no longer kept.
     pub fn lacks_previous_version(&self) -> bool {
         self.verb == "changed" && self.change.before.is_none()
@@ -116,6 +132,9 @@ impl ChangeStory {
     /// False if a value stayed the same, or only its status or the bookkeeping of controllers changed.
     pub fn is_edit(&self) -> bool {
         let (Some(before), Some(after)) = (&self.change.before, &self.change.after) else { return false };
+        if self.lacks_value() {
+            return true;
+        }
         if self.metadata().is_none() {
             return before.value != after.value;
         }
@@ -161,12 +180,13 @@ impl ChangeStory {
         } else {
             self.changes.skip_status();
         }
-        (!self.changes.fields.is_empty()).then_some(self)
+        self.has_news().then_some(self)
     }
 
     /// As in `changed by kubectl-set`.
     pub fn headline(&self) -> String {
         match self.changes.authors.as_slice() {
+            _ if self.lacks_value() => format!("{} (value not kept)", self.verb),
             [] => self.verb.to_owned(),
             authors => format!("{} by {}", self.verb, escaped_line(authors.join(", "))),
         }
@@ -208,6 +228,7 @@ impl ChangeStory {
             revision: moment.map(|moment| moment.revision),
             time: moment.and_then(|moment| when::spelt(moment.time_ms, "%FT%T%:z")),
             value: if redacted { None } else { self.value.as_ref().map(ReadableValue::tree) },
+            value_not_kept: self.lacks_value(),
         })
     }
 

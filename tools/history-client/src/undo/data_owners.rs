@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
-use rpc_state::registry::{DEFINITIONS, NAMESPACES};
+use objects::keys::{DEFINITIONS, NAMESPACES};
 use tonic::Status;
 
 use super::key_action::KeyAction;

@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use objects::keys::resource_name;
 use objects::{EncryptionKey, escaped_line};
-use rpc_state::registry::resource_name;
 use tonic::Status;
 
 use super::key_action::KeyAction;

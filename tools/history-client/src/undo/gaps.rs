@@ -5,7 +5,7 @@
 use super::key_action::UndoPlan;
 use super::left_out::LossReason;
 use super::scope::UndoScope;
-use crate::{ApiClient, ClientError, Dependents, KeySelection, UndoKind, pb};
+use crate::{ApiClient, ClientError, KeySelection, UndoKind, pb};
 
 /// The gaps of a selection that may hide something from the undo.
 pub(super) async fn hiding(
@@ -24,25 +24,20 @@ pub(super) async fn hiding(
 /// Adds each gap that reaches into the undo's period to the plan's lost keys.
 pub(super) async fn name(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), ClientError> {
     let selection = &scope.selection;
-    let mut selections = vec![selection.clone()];
-    // An operator's Secrets are deleted with the custom resource that owns them.
-    let revives_custom_resource = plan.actions.iter().any(|action| {
-        let object = selection.registry.parse(&action.key);
-        action.revives.is_some() && object.is_some_and(|object| object.definition().is_some())
-    });
-    if revives_custom_resource && scope.dependents == Dependents::Restore {
-        let secrets = format!("{}secrets/", selection.registry.prefix());
-        selections.push(KeySelection::prefix(selection.registry.clone(), &secrets));
-    }
-
     let mut settled = plan.keys();
     settled.extend(plan.lost.iter().map(|(key, _)| key.clone()));
-    for selection in selections {
-        let gaps = hiding(client, scope, &selection).await?;
-        for gap in selection.notable_gaps(&gaps, scope.to) {
-            if !gap.is_busy && settled.insert(gap.key.clone()) {
-                plan.lost.push((gap.key.clone(), LossReason::Gap(gap.begins)));
-            }
+    let gaps = hiding(client, scope, selection).await?;
+    for gap in selection.notable_gaps(&gaps, scope.to) {
+        // `--since` begins where the history of such keys does. And a revision that has changed an object was an
+        // apiserver's.
+        let is_beside = gap.is_of_other_keys
+            && match scope.kind {
+                UndoKind::Moment => false,
+                UndoKind::Deletions => true,
+                UndoKind::Changes => !scope.changes.0.is_empty(),
+            };
+        if !gap.is_busy && !is_beside && settled.insert(gap.key.clone()) {
+            plan.lost.push((gap.key.clone(), LossReason::Gap(gap.begins)));
         }
     }
     Ok(())

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use objects::keys::NAMESPACES;
 use objects::{ObjectEdit, active_namespace, edited, escaped_line};
-use rpc_state::registry::NAMESPACES;
 
 use super::key_action::KeyAction;
 use crate::history::facts::ObjectFacts;

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use objects::keys::resource_name;
 use objects::{ReadableValue, escaped_json, escaped_line};
-use rpc_state::registry::resource_name;
 use serde_json::{Value, json};
 use storage::shell::quoted;
 

@@ -101,7 +101,7 @@ impl DeletionScan<'_> {
         let folder = self.selection.registry.folder(&change.key);
         let verdict = match ObjectFacts::default().why_left_out(folder, ActionKind::Revive) {
             Some(why) if !self.scope.selection.names(&change.key) => DeletionVerdict::LeftOut(why),
-            _ if change.before_is_corrupt => DeletionVerdict::Lost(LossReason::Corrupt),
+            _ if change.before_is_corrupt => DeletionVerdict::Lost(LossReason::of_unreadable(change)),
             _ => DeletionVerdict::Lost(LossReason::NotKept),
         };
         LastDeletion { revision, verdict, data_facts: None, terminating: None }

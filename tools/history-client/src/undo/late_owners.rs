@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use objects::keys::DEFINITIONS;
 use objects::{escaped_line, with_owners_of, without_owners};
-use rpc_state::registry::DEFINITIONS;
 
 use super::key_action::KeyAction;
 use super::managers::signed;

@@ -3,13 +3,15 @@
 use std::fmt;
 
 use bytes::Bytes;
+use objects::keys::Ephemeral;
 use objects::{EncryptionKey, escaped_line};
 
 use super::addresses::UniqueAddress;
 use super::leased::LeaseObjection;
 use super::validation::ApiRefusal;
 use crate::history::facts::{ActionKind, CLAIMS, ObjectFacts, Upkeep, VOLUMES};
-use crate::history::key_parts::{Ephemeral, KeyParts};
+use crate::history::key_parts::KeyParts;
+use crate::pb;
 use crate::{KeySelection, RevisionSet, UndoPlan};
 
 /// Up to this many keys are listed one by one, if the user may have expected them back.
@@ -77,7 +79,7 @@ impl ObjectFacts {
     pub(super) fn why_left_out(&self, folder: &str, kind: ActionKind) -> Option<LeftOutReason> {
         Some(match self.upkeep(folder, kind)? {
             Upkeep::Ephemeral(Ephemeral::Event) => LeftOutReason::Event,
-            Upkeep::Ephemeral(Ephemeral::Lease) => LeftOutReason::Lease,
+            Upkeep::Ephemeral(Ephemeral::Lease | Ephemeral::MasterLease) => LeftOutReason::Lease,
             Upkeep::Repaired => LeftOutReason::Repaired,
             Upkeep::Controlled(owner) => LeftOutReason::Controlled(owner),
         })
@@ -291,6 +293,8 @@ fn line_of_key((key, why): &(Bytes, LeftOutReason)) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LossReason {
     NotKept,
+    /// The change is kept, but a compaction has dropped a value that its undo needs.
+    ValueNotKept,
     /// The value at the moment is in a gap, but the last one is kept. With a revision before the deletion.
     OnlyLastKept(i64),
     Corrupt,
@@ -302,6 +306,10 @@ impl fmt::Display for LossReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             LossReason::NotKept => f.write_str("its value is no longer kept; --backup URL may have it"),
+            LossReason::ValueNotKept => f.write_str(
+                "value not kept; write it again, or add --backup URL. A compaction keeps a Secret's value only if it is \
+                 encrypted at rest, or with --history-plaintext-secrets, and a plain key's only with --history-retention",
+            ),
             LossReason::OnlyLastKept(since) => write!(
                 f,
                 "its value at that moment is no longer kept; --deleted --since {since} restores its last value"
@@ -318,6 +326,15 @@ impl fmt::Display for LossReason {
 }
 
 impl LossReason {
+    /// For a change with a side whose value cannot be read.
+    pub(super) fn of_unreadable(change: &pb::Change) -> LossReason {
+        if change.before_is_not_kept || change.after_is_not_kept {
+            LossReason::ValueNotKept
+        } else {
+            LossReason::Corrupt
+        }
+    }
+
     pub fn line(self, key: &[u8]) -> String {
         format!("{}: {self}", escaped_line(key))
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
 use objects::ReadableValue;
-use rpc_state::registry::{KubeRegistry, NAMESPACES};
+use objects::keys::{KubeRegistry, NAMESPACES};
 
 use super::deletion_start::{LEAD_MS, SPAN_MS};
 use super::key_action::KeyAction;

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
+use objects::keys::{DEFINITIONS, KubeRegistry, NAMESPACES};
 use objects::{FieldChange, escaped_line};
-use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES};
 
 use super::findings::{self, KeyFinding};
 use super::key_action::{KeyAction, UndoPlan, UndoStage};

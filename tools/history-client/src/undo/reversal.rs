@@ -106,7 +106,7 @@ pub(super) async fn reverse_key(
     let mut walk = client.back_from(key.clone(), scope.now);
     let Some(mut change) = walk.next().await? else { return lost(LossReason::NotKept) };
     if change.after_is_corrupt {
-        return lost(LossReason::Corrupt);
+        return lost(LossReason::of_unreadable(&change));
     }
 
     let living = change.after.clone();
@@ -249,7 +249,7 @@ impl KeyReversal {
 
     pub(super) fn reverse(&mut self, change: &pb::Change) -> Result<(), LossReason> {
         if change.before_is_corrupt || change.after_is_corrupt {
-            return Err(LossReason::Corrupt);
+            return Err(LossReason::of_unreadable(change));
         }
         let state = self.state.take().filter(is_alive);
         self.state =

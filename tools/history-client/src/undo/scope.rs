@@ -1,6 +1,6 @@
 //! The request for an undo.
 
-use rpc_state::registry::{DEFINITIONS, NAMESPACES};
+use objects::keys::{DEFINITIONS, NAMESPACES};
 
 use crate::history::facts::ObjectFacts;
 use crate::{ApiClient, ChosenChanges, ClientError, KeySelection, LeasedKeys};

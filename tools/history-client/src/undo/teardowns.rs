@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use rpc_state::registry::{DEFINITIONS, NAMESPACES};
+use objects::keys::{DEFINITIONS, NAMESPACES};
 use rpc_wire::pb::mvccpb::KeyValue;
 
 use crate::client::{detached, if_permitted};

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use objects::escaped_line;
-use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, resource_name};
+use objects::keys::{DEFINITIONS, KubeRegistry, NAMESPACES, resource_name};
 use storage::shell::{self, quoted};
 
 use super::key_action::KeyAction;

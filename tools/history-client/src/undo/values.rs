@@ -220,7 +220,9 @@ async fn versions_at(client: &ApiClient, keys: &[Bytes], revision: i64) -> Vec<O
         return versions;
     };
     while let Ok(Some(found)) = range.next().await {
-        if let Some(version) = keys.binary_search(&found.key).ok().and_then(|nth| versions.get_mut(nth)) {
+        if !found.after_is_not_kept
+            && let Some(version) = keys.binary_search(&found.key).ok().and_then(|nth| versions.get_mut(nth))
+        {
             *version = found.after.map(|kv| KeyValue { key: Bytes::new(), value: detached(&kv.value), ..kv });
         }
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use objects::FieldChange;
-use rpc_state::registry::NAMESPACES;
+use objects::keys::NAMESPACES;
 use rpc_wire::pb::mvccpb::KeyValue;
 
 use super::data_owners::PROTECTED;

@@ -67,6 +67,7 @@
 //!          4  segment · offset · length u32 · crc u32            the value lies in a value file
 //!          5  value length · crc u32 · steps length · first chunk of the steps    compressed
 //!          6  main · sub · the fields of kind 5                  a delta from the version at main and sub
+//!          7  nothing                                            kept history without its value; `index` has the length 0
 //!
 //! further chunks, numbered from 1, directly after the row that they continue:
 //! key      main i64 · sub i64 · number u32
@@ -88,7 +89,8 @@
 //! marks       milliseconds u64      → revision i64
 //! access      a kind · a name       → see `access_rows.rs`
 //! meta        a name                → see `meta.rs`, `features.rs`, `compression.rs`, `kept_history.rs`,
-//!                                     `kept_index.rs`, `row_count.rs`, `value_files.rs` and `kept_size/rows.rs`
+//!                                     `kept_index.rs`, `row_count.rs`, `rule_progress.rs`, `value_files.rs` and
+//!                                     `kept_size/rows.rs`
 //! ```
 
 use crate::memtable::rows::ValueLocation;
@@ -127,6 +129,7 @@ const CUT: u8 = 3;
 const IN_VALUE_FILE: u8 = 4;
 const COMPRESSED: u8 = 5;
 const DELTA: u8 = 6;
+const NOT_KEPT: u8 = 7;
 
 /// The size of each row's checksum.
 pub(crate) const CHECKSUM_BYTES: usize = 4;
@@ -156,6 +159,8 @@ pub(crate) enum ChangeValue<'a> {
         encoding: Encoding,
         chunk: &'a [u8],
     },
+    /// The put is kept history, and its value was dropped.
+    NotKept,
 }
 
 impl<'a> ChangeValue<'a> {
@@ -163,6 +168,7 @@ impl<'a> ChangeValue<'a> {
     pub(crate) fn len(&self) -> Option<u64> {
         match self {
             ChangeValue::Tombstone | ChangeValue::InIndex => None,
+            ChangeValue::NotKept => Some(0),
             ChangeValue::Here(value) => Some(value.len() as u64),
             ChangeValue::Cut { len, .. } => Some(*len),
             ChangeValue::Encoded { encoding, .. } => Some(encoding.len),
@@ -173,7 +179,7 @@ impl<'a> ChangeValue<'a> {
     /// The bytes of the value, plain or encoded, that lie in this row.
     pub(crate) fn chunk(&self) -> &'a [u8] {
         match self {
-            ChangeValue::Tombstone | ChangeValue::InIndex | ChangeValue::InValueFile(_) => &[],
+            ChangeValue::Tombstone | ChangeValue::InIndex | ChangeValue::InValueFile(_) | ChangeValue::NotKept => &[],
             ChangeValue::Here(chunk) | ChangeValue::Cut { chunk, .. } | ChangeValue::Encoded { chunk, .. } => chunk,
         }
     }
@@ -202,6 +208,11 @@ pub(crate) fn value_row(key: &[u8], user_key: &[u8], value: &[u8]) -> Vec<u8> {
         push_head(out, IN_CHANGES, user_key);
         out.extend_from_slice(value);
     })
+}
+
+/// Encodes the row of `changes` for a put whose value is not kept.
+pub(crate) fn not_kept_row(key: &[u8], user_key: &[u8]) -> Vec<u8> {
+    sealed(key, head_len(user_key, None), |out| push_head(out, NOT_KEPT, user_key))
 }
 
 /// Encodes a row of `changes` that points into a value file.
@@ -268,6 +279,7 @@ fn change_payload(mut reader: Fields<'_>) -> Result<ChangeRow<'_>, Error> {
     let value = match kind {
         TOMBSTONE => ChangeValue::Tombstone,
         INLINE => ChangeValue::InIndex,
+        NOT_KEPT => ChangeValue::NotKept,
         IN_CHANGES => ChangeValue::Here(reader.rest()),
         IN_VALUE_FILE => {
             let location = ValueLocation { segment: Position(reader.varint()?), offset: reader.varint()? };

@@ -1,6 +1,6 @@
 //! The thread that compacts and defragments a keyspace automatically, for the library and the server alike.
 //!
-//! It polls four tasks in a loop. The crate `compaction` has the rules of the first three. They compact and defragment
+//! It polls three tasks in a loop. The crate `compaction` has their rules. They compact and defragment
 //! as a client could.
 //!
 //! | file | task |
@@ -8,7 +8,6 @@
 //! | `by_age.rs` | compacts the revisions that are older than the retention |
 //! | `for_space.rs` | compacts earlier than that if the store is full |
 //! | `defragmenter.rs` | defragments the database file if much of it is free |
-//! | `kept_plaintext.rs` | drops the plaintext that another member's compaction has left here |
 
 use std::time::Duration;
 
@@ -16,23 +15,19 @@ use compaction::Policy;
 
 use crate::keyspace::Keyspace;
 use crate::keyspace::handles::MaintenanceHandle;
-use crate::keyspace::kept_history::compaction_plan::{CompactionCause, CompactionPlan};
 use crate::keyspace::lifecycle::open;
 use crate::keyspace::maintenance::auto_compaction::by_age::AgeCompactor;
 use crate::keyspace::maintenance::auto_compaction::defragmenter::Defragmenter;
 use crate::keyspace::maintenance::auto_compaction::for_space::SpaceCompactor;
-use crate::keyspace::maintenance::auto_compaction::kept_plaintext::PlaintextRemover;
 use crate::keyspace::maintenance::auto_compaction::settings::{EarlyCompaction, UpkeepEvent, UpkeepSettings};
-use crate::keyspace::pending::{Pending, block_on};
+use crate::keyspace::pending::block_on;
 use crate::locks::lock;
 use crate::model::error::Error;
-use crate::model::permit::ToTheEnd;
 use crate::model::types::Revision;
 
 mod by_age;
 mod defragmenter;
 mod for_space;
-mod kept_plaintext;
 pub(crate) mod settings;
 
 /// The pause between two polls.
@@ -55,15 +50,10 @@ impl Keyspace {
         let keyspace = self.unowned();
         let mut for_space = SpaceCompactor::new(settings);
         let mut defragmenter = Defragmenter::new(settings, self.now());
-        let mut plaintext = PlaintextRemover::new(self, settings.timeout);
         let run = move || {
             while !keyspace.inner.shared.queue.is_ending() {
-                let events = [
-                    by_age.poll_once(&keyspace),
-                    for_space.poll_once(&keyspace),
-                    defragmenter.poll_once(&keyspace),
-                    plaintext.poll_once(&keyspace),
-                ];
+                let events =
+                    [by_age.poll_once(&keyspace), for_space.poll_once(&keyspace), defragmenter.poll_once(&keyspace)];
                 events.into_iter().flatten().for_each(&report);
 
                 let pause = keyspace.poll_interval().min(settings.defragment_interval.unwrap_or(POLL_INTERVAL));
@@ -132,12 +122,8 @@ impl Keyspace {
     /// Compacts at `target`, and waits for the outcome. It is no error if a client has compacted that far already.
     /// Errors: `OutcomeUnknown` after the timeout; the others of `compact`.
     fn compact_within(&self, target: Revision, timeout: Duration) -> Result<(), Error> {
-        self.run_within(self.plan_compaction(target, CompactionCause::Automatic, &ToTheEnd)?, timeout)
-    }
-
-    fn run_within(&self, plan: CompactionPlan, timeout: Duration) -> Result<(), Error> {
         let deadline = self.inner.timers.sleep(timeout);
-        match block_on(deadline.limit(Pending::new(plan.run(self.unowned(), None)))) {
+        match block_on(deadline.limit(self.compact(target))) {
             Ok(Some(_)) | Err(Error::Compacted { .. }) => Ok(()),
             Ok(None) => Err(Error::OutcomeUnknown),
             Err(error) => Err(error),
@@ -185,7 +171,6 @@ impl AutoCompactionStats {
             UpkeepEvent::Defragmented(Err(Error::Stopped), _) => {}
             UpkeepEvent::CompactionFailed(_, error)
             | UpkeepEvent::EarlyCompactionFailed(error)
-            | UpkeepEvent::PlaintextRemovalFailed(error)
             | UpkeepEvent::Defragmented(Err(error), _) => self.last_error = Some(error),
         }
     }

@@ -71,8 +71,6 @@ pub enum UpkeepEvent {
     },
     /// That has failed, and the waiting puts are refused.
     EarlyCompactionFailed(Error),
-    /// Plaintext may remain in the kept history. The removal is tried again after the next compaction.
-    PlaintextRemovalFailed(Error),
     /// The defragmentation of a file of so many bytes has begun.
     Defragmenting(Proposal, u64),
     /// It has ended, after this time.
