@@ -61,7 +61,7 @@ fn the_log_version_rises_with_the_last_member_and_then_refuses_this_release() {
     store.found(Position(0), half.changed(MemberId(2), &publish("b")).unwrap()).unwrap();
     let refusal =
         RaftNode::new(NodeSettings { id: MemberId(1), election_ticks: 10, tail_bytes: 0 }, store).err().unwrap();
-    assert_eq!(refusal.to_string(), "the cluster has log version 7, this release knows 1");
+    assert_eq!(refusal.to_string(), "the cluster has log version 7, this release knows 2");
 }
 
 #[test]

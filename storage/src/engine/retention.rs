@@ -21,7 +21,9 @@ use crate::db::{DbReader, KeptHistory, RuleProgress, RuleSchedule};
 use crate::engine::history_losses::KeptHistoryLosses;
 use crate::engine::pins::{RevisionPin, RevisionPins};
 use crate::engine::space::DiskUse;
-use crate::model::history::{HistoryErasure, HistoryGap, HistoryLoss, HistoryPolicy, KeptBytes, LossCause, SweepRule};
+use crate::model::history::{
+    HistoryErasure, HistoryGap, HistoryLoss, HistoryPolicy, KeptBytes, LossCause, SparedSpan, SweepRule, VersionRule,
+};
 use crate::model::request::KeyRange;
 use crate::model::types::Revision;
 use crate::mvcc::apply::State;
@@ -34,6 +36,7 @@ pub(crate) struct Retention {
     erased: Revision,
     /// The last such compaction in this process that has dropped anything.
     erasure: Option<HistoryErasure>,
+    spared: SparedSpan,
     /// `None` in a library.
     rules: Option<GivenRules>,
     stored: StoredVersions,
@@ -55,9 +58,10 @@ pub(crate) struct Retention {
 /// A server's rule for old versions, and the one that it replaces.
 #[derive(Debug)]
 struct GivenRules {
-    given: SweepRule,
-    earlier: Option<SweepRule>,
+    given: Arc<dyn VersionRule>,
+    earlier: Option<Arc<dyn VersionRule>>,
     schedule: RuleSchedule,
+    is_provisional: bool,
 }
 
 /// What the database file contains as of its last commit.
@@ -130,6 +134,7 @@ impl Retention {
             compacted: state.applied.compacted,
             erased: state.erased,
             erasure: None,
+            spared: db.kept().and_then(|kept| kept.rule).unwrap_or_default().spared,
             rules: None,
             stored: StoredVersions::of(db),
             pins: RevisionPins::default(),
@@ -208,6 +213,7 @@ impl Retention {
             self.erased = state.erased;
         }
         self.compacted = state.applied.compacted;
+        self.spared = self.spared.then(state.spared);
     }
 
     pub(super) fn record_joins(&mut self, joined: Vec<HistoryGap>) {
@@ -228,43 +234,44 @@ impl Retention {
         self.erasure.or(self.kept()?.erasure)
     }
 
-    /// True if the database file must learn of an erasure: for the sweep, or to remember it.
-    pub(crate) fn erasure_is_due(&self) -> bool {
+    /// True if the database file must learn of an erasure or of the rule's state: for the sweep, or to remember it.
+    pub(crate) fn rows_are_due(&self) -> bool {
         let Some(kept) = self.kept() else { return false };
-        kept.oldest_retained < self.erased.min(self.stored.flushed) || kept.erasure != self.erasure()
+        kept.oldest_retained < self.erased.min(self.stored.flushed)
+            || kept.erasure != self.erasure()
+            || kept.rule != self.rule_progress()
     }
 
     /// Takes a server's rule. If it is a new one, it applies above the revision `compacted`.
-    pub(crate) fn set_rule(&mut self, given: SweepRule, compacted: Revision) {
+    pub(crate) fn set_rule(&mut self, given: Arc<dyn VersionRule>, compacted: Revision) {
         let stored = self.kept().and_then(|kept| kept.rule).map(|progress| progress.schedule);
-        let schedule = RuleSchedule::after_start(stored, given.rule.id(), compacted);
-        let earlier = match schedule.earlier_id {
-            0 => None,
-            id => Some(SweepRule { rule: given.rule.earlier(id), ..given }),
-        };
-        self.rules = Some(GivenRules { given, earlier, schedule });
+        let schedule = RuleSchedule::after_start(stored, given.id(), compacted);
+        let earlier = if schedule.earlier_id == 0 { None } else { Some(given.earlier(schedule.earlier_id)) };
+        self.rules = Some(GivenRules { given, earlier, schedule, is_provisional: true });
     }
 
     /// Records that all members can read a file that the rule has changed.
-    pub(super) fn finalize_rule(&mut self) {
-        if let Some(GivenRules { given, earlier, .. }) = &mut self.rules {
-            earlier.iter_mut().chain([given]).for_each(|rule| rule.is_provisional = false);
-        }
+    pub(crate) fn finalize_rule(&mut self) {
+        self.rules.iter_mut().for_each(|rules| rules.is_provisional = false);
     }
 
     /// The progress of the rule, as it is stored or is to be stored.
     pub(crate) fn rule_progress(&self) -> Option<RuleProgress> {
         let mut progress = self.kept().and_then(|kept| kept.rule);
         if let Some(rules) = &self.rules {
-            progress.get_or_insert_default().schedule = rules.schedule;
+            let progress = progress.get_or_insert_default();
+            progress.schedule = rules.schedule;
+            progress.spared = self.spared;
         }
         progress
     }
 
     /// The rule that is in force.
-    pub(crate) fn version_rule(&self) -> Option<&SweepRule> {
-        let rules = self.rules.as_ref()?;
-        if self.compacted > rules.schedule.waits_for { Some(&rules.given) } else { rules.earlier.as_ref() }
+    pub(crate) fn version_rule(&self) -> Option<SweepRule> {
+        let GivenRules { given, earlier, schedule, is_provisional } = self.rules.as_ref()?;
+        let rule = if self.compacted > schedule.waits_for { given } else { earlier.as_ref()? };
+        let drops_upto = if self.spared.upto == self.compacted { self.spared.behind } else { self.compacted };
+        Some(SweepRule { rule: Arc::clone(rule), is_provisional: *is_provisional, drops_upto })
     }
 
     /// The policy and the extent of the kept history; `None` if the store keeps none.
@@ -291,15 +298,14 @@ impl Retention {
     /// and moves the rows of the others.
     pub(crate) fn visited(&self) -> Revision {
         let Some(kept) = self.kept() else { return self.swept() };
-        let ruled = self.version_rule().map_or(kept.retire_cursor, |rule| kept.rule_cursor(rule));
+        let ruled = self.version_rule().map_or(kept.retire_cursor, |rule| kept.rule_cursor(&rule));
         kept.retire_cursor.min(self.stored.moved_upto).min(ruled).max(self.swept())
     }
 
     /// Asks for a policy to be stored, unless the database file has it already.
     pub(crate) fn ask_for(&mut self, policy: Option<HistoryPolicy>) {
         self.confirm_settings();
-        let lacks_progress = self.kept().is_some_and(|kept| kept.rule != self.rule_progress());
-        if self.policy_waits() || lacks_progress || self.kept().map(|kept| &kept.policy) != policy.as_ref() {
+        if self.policy_waits() || self.kept().map(|kept| &kept.policy) != policy.as_ref() {
             self.policy_change = policy.map_or(PolicyChange::KeepNothing, PolicyChange::Keep);
         }
     }
@@ -369,7 +375,7 @@ impl Retention {
 
     /// `Remedy::Sweep` if the sweep may still free space, or if the count may find kept history to drop.
     pub(crate) fn pending_sweep(&self) -> Option<Remedy> {
-        let is_due = self.sweep_is_due() || self.count_is_due() || self.erasure_is_due();
+        let is_due = self.sweep_is_due() || self.count_is_due() || self.rows_are_due();
         if is_due || self.is_pinned() { Some(Remedy::Sweep) } else { None }
     }
 

@@ -61,7 +61,7 @@ impl MaintenanceHandle<'_> {
             // With kept history, the sweep passes versions without deleting them. Then it is enough that it has visited
             // `revision`, and has no work left.
             let is_settled = !head.retention.sweep_is_due()
-                && !head.retention.erasure_is_due()
+                && !head.retention.rows_are_due()
                 && !head.retention_is_due(shared.clock.monotonic());
             if head.retention.swept() >= revision || (head.retention.visited() >= revision && is_settled) {
                 return Some(Ok(()));

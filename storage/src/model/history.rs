@@ -124,6 +124,33 @@ pub(crate) struct SweepRule {
     /// True while a member of the cluster cannot read a file that the rule has changed. A value that must go then leaves
     /// a gap, and all other versions stay stored.
     pub(crate) is_provisional: bool,
+    /// The last routine compaction. A version that ended later is not dropped, although it may lose its value.
+    pub(crate) drops_upto: Revision,
+}
+
+impl SweepRule {
+    /// The revision up to which the sweep deletes the versions that the rule drops.
+    pub(crate) fn deletes_upto(&self) -> Revision {
+        if self.is_provisional { Revision::FIRST } else { self.drops_upto }
+    }
+}
+
+/// The revisions that were compacted only to forget some keys. The others keep their history until the next compaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SparedSpan {
+    pub(crate) behind: Revision,
+    pub(crate) upto: Revision,
+}
+
+impl SparedSpan {
+    /// The later of two spans, or both as one if no routine compaction lies between them.
+    pub(crate) fn then(self, later: SparedSpan) -> SparedSpan {
+        if later.upto <= self.upto {
+            return self;
+        }
+        let is_adjacent = later.behind <= self.upto;
+        SparedSpan { behind: if is_adjacent { self.behind } else { later.behind }, upto: later.upto }
+    }
 }
 
 /// A compaction that was not routine, and has dropped kept history.

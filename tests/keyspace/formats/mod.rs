@@ -472,3 +472,30 @@ fn a_raise_that_only_the_log_has_is_replayed_and_not_repeated() {
     assert!(matches!(at(&keyspace, 2), Err(Error::Compacted { .. })));
     keyspace.verify().unwrap();
 }
+
+/// Both directories have a ConfigMap, a Secret and an Event below `/shop/`, each written twice, and an apiserver's
+/// compaction. 0.9.0 wrote the first, whose row `kept` names the cluster and a gap for the Secrets.
+#[test]
+fn the_kept_history_of_a_cluster_is_read_from_either_form() {
+    for (sample, has_name_of_secret) in [("file7_clusters", false), ("file7_version_rule", true)] {
+        let scratch = TempDir::new().unwrap();
+        let dir = scratch.path().join("data");
+        copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats").join(sample), &dir);
+        let keyspace = open(&dir);
+        keyspace.verify().unwrap();
+
+        let view = keyspace.history();
+        let old = |folder: &str, revision| {
+            let key = format!("/shop/{folder}/a/b");
+            let found = view.get(key.as_bytes(), storage::RevisionPair::last_of(Revision(revision))).unwrap();
+            found.map(|version| view.fetch(&version))
+        };
+        assert!(old("configmaps", 3).unwrap().unwrap().value.ends_with(br#""old"}}"#), "{sample}");
+        assert_eq!(matches!(old("secrets", 5), Some(Err(Error::Compacted { .. }))), has_name_of_secret, "{sample}");
+        assert!(!matches!(old("secrets", 5), Some(Ok(_))) && old("events", 7).is_none(), "{sample}");
+        assert_eq!(
+            view.gaps(&KeyRange::single(Key::new("/shop/secrets/a/b").unwrap())).count(),
+            usize::from(!has_name_of_secret)
+        );
+    }
+}

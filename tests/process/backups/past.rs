@@ -50,7 +50,8 @@ async fn an_undo_of_a_dropped_secret_names_the_backup_and_succeeds_with_it() {
     let server = destination.start(&["--history-retention=1h"]).await;
     upload(&server, "");
     put(&server, "/registry/secrets/other/stays", "1").await;
-    let then = put(&server, "/registry/secrets/shop/db", "hunter1").await;
+    let secret = r#"{"apiVersion":"v1","kind":"Secret","metadata":{"name":"db","namespace":"shop"}}"#;
+    let then = put(&server, "/registry/secrets/shop/db", secret).await;
     put(&server, "/between", "1").await;
     let mut client = client(&server).await;
     client.delete("/registry/secrets/shop/db", None).await.unwrap();
@@ -61,13 +62,13 @@ async fn an_undo_of_a_dropped_secret_names_the_backup_and_succeeds_with_it() {
 
     for keys in ["-n shop secret/db", "/registry/secrets/shop/db", "-n shop secrets --deleted --since 1"] {
         let said = server.run(&format!("undo {keys} --yes")).unwrap_err();
-        ["skipped or forgotten before", "--backup URL"].iter().for_each(|part| check_has(&said, part));
+        ["/registry/secrets/shop/db: value not kept", "--backup URL"].iter().for_each(|part| check_has(&said, part));
     }
 
     let line = format!("undo --prefix /registry/ --to {then} --yes --no-wait --endpoints {}", server.url());
     let words: Vec<&str> = line.split(' ').chain(["--backup", &destination.url]).collect();
     check_has(&destination.output(&words).unwrap(), "wrote 1 key");
-    assert_eq!(client.get("/registry/secrets/shop/db", None).await.unwrap().kvs()[0].value(), b"hunter1");
+    assert_eq!(client.get("/registry/secrets/shop/db", None).await.unwrap().kvs()[0].value(), secret.as_bytes());
 }
 
 #[tokio::test]

@@ -80,7 +80,10 @@ async fn by_default_a_compaction_leaves_no_history_and_speaks_of_none() {
 #[tokio::test]
 async fn a_compaction_says_that_it_has_dropped_the_history_of_an_apiserver() {
     let (server, mut client) = connected(&[]).await;
-    put_noise(&mut client, "junk/", 5).await;
+    for index in 0..5 {
+        let encrypted = [b"k8s:enc:".as_slice(), noise(&mut Rng::new(index)).as_ref()].concat();
+        client.put(format!("junk/{index}"), encrypted, None).await.unwrap();
+    }
     check(&server, "del junk/ --prefix", "5\n");
     client.put("compact_rev_key", "8", None).await.unwrap();
     client.compact(8, Some(CompactionOptions::new().with_physical())).await.unwrap();

@@ -90,29 +90,33 @@ async fn a_dump_of_0_8_0_loads() {
 /// Replaces each key, compacts, and expects which of the old versions can still be read.
 async fn check_kept(server: &Server, keys: &[(&str, bool)]) {
     let mut client = Client::connect([server.url()], None).await.unwrap();
+    let value = |key: &str, text: &str| {
+        let kinds = [("/leases/", "Lease"), ("/masterleases/", "Endpoints"), ("/events/shop/pulled", "Event")];
+        match kinds.into_iter().find(|(part, _)| key.contains(part)) {
+            Some((_, kind)) => format!(r#"{{"apiVersion":"v1","kind":"{kind}","metadata":{{}},"text":"{text}"}}"#),
+            None => text.to_owned(),
+        }
+    };
     let mut old = 0;
     for (key, _) in keys {
-        old = put(&mut client, key, "old").await;
+        old = put(&mut client, key, &value(key, "old")).await;
     }
     for (key, _) in keys {
-        put(&mut client, key, "new").await;
+        put(&mut client, key, &value(key, "new")).await;
     }
     let revision = put(&mut client, "clock", "").await;
     client.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap();
 
     for (key, is_kept) in keys {
         let shown = server.run(&format!("show {key} --at {old} -o raw"));
-        assert_eq!(shown.as_deref() == Ok("old"), *is_kept, "{key}: {shown:?}");
+        assert_eq!(shown == Ok(value(key, "old")), *is_kept, "{key}: {shown:?}");
     }
     server.run(&format!("dump /a/ --at {old}")).unwrap();
 }
 
 #[tokio::test]
 async fn no_cluster_keeps_the_history_of_leases_and_events() {
-    let (mut server, mut client) = connected(&["--history-retention=1h"]).await;
-    for prefix in ["/a", "/tenants/b", "/a/configmaps"] {
-        put(&mut client, &format!("{prefix}/namespaces/kube-system"), "").await;
-    }
+    let (mut server, _) = connected(&["--history-retention=1h"]).await;
     let keys = [
         ("/a/leases/kube-node-lease/node", false),
         ("/a/events/shop/pulled", false),

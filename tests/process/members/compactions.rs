@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use super::fleet::{Fleet, check_refusal, eventually};
 use super::forgetting::files_with;
 
-pub(super) const PASSWORD: &str = "password-7f3a91";
+/// Compression leaves these bytes as they are, so a search of the files finds them.
+pub(super) const PASSWORD: &str = "Zq7f3a91Xw5KdV0j";
 const SECRET: &str = "/registry/secrets/shop/db";
 const CONFIG: &str = "/registry/configmaps/shop/conf";
 const NAMESPACE: &str = "/registry/namespaces/shop";
@@ -158,7 +159,10 @@ async fn nothing_takes_a_plain_key_without_history_for_one_that_did_not_exist() 
         let revision = client.get("any", None).await.unwrap().header().unwrap().revision();
         for prefix in ["/app/", "/app/deleted", "/registry/", "/"] {
             let undo = server.run(&format!("undo --to {moment} --prefix {prefix} --changed --delete-new --yes"));
-            assert!(undo.as_ref().is_err_and(|why| why.contains("not kept")), "{prefix}: {undo:?}");
+            assert!(
+                undo.as_ref().is_err_and(|why| why.contains("not kept") || why.contains("no history")),
+                "{prefix}: {undo:?}"
+            );
         }
         assert!(server.run(&format!("dump /app/ --at {moment}")).is_err());
         assert_eq!(client.get("any", None).await.unwrap().header().unwrap().revision(), revision);

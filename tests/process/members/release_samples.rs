@@ -273,4 +273,5 @@ releases! {
     the_directories_of_0_6_0_open_whole: 6,
     the_directories_of_0_7_0_open_whole: 7,
     the_directories_of_0_8_0_open_whole: 8,
+    the_directories_of_0_9_0_open_whole: 9,
 }

@@ -40,14 +40,14 @@ async fn under_an_apiserver_a_busy_key_stops_no_write_and_no_watch_and_takes_no_
     let server = Server::start(&[QUOTA]).await;
     let mut client = connect(&server.url()).await;
     take_turn_of_compactor(&mut client, 0).await;
-    let secret = hex(&Rng::new(0).bytes(40_000));
+    let secret = format!("k8s:enc:{}", hex(&Rng::new(0).bytes(40_000)));
     client.put("/secrets/db", secret.clone(), None).await.unwrap();
     client.delete("/secrets/db", None).await.unwrap();
     let mut watch = client.watch("/hot", Some(WatchOptions::new().with_prev_key())).await.unwrap();
 
     let writing = async {
         for nth in 0..120 {
-            client.put("/hot", Rng::new(nth).bytes(VALUE_BYTES), None).await.unwrap();
+            client.put("/hot", [b"k8s:enc:".to_vec(), Rng::new(nth).bytes(VALUE_BYTES)].concat(), None).await.unwrap();
         }
     };
     let watching = async {

@@ -1,4 +1,4 @@
-# docs/operate/upgrade.md. The cluster begins with 0.9.0, is upgraded, and goes back.
+# docs/operate/upgrade.md. The cluster begins with 0.9.0. Two members go back once, and the upgraded cluster by an export.
 # shellcheck shell=bash
 
 try_on_a_copy() {
@@ -9,9 +9,9 @@ try_on_a_copy() {
     rm before.db
 }
 
-upgrade_each_member() {
+upgrade_members() {
     local name
-    for name in a b c; do
+    for name in "$@"; do
         connect "https://${ADDRESS[$name]}:2379"
         stop $name
         block upgrade FLAGS="$(flags $name)" 2>>$name.log
@@ -28,17 +28,17 @@ connect https://10.0.0.1:2379
 start_cluster old
 start_writer
 try_on_a_copy
-upgrade_each_member
 
-# Back to 0.9.0
-for name in a b c; do
+# Back to 0.9.0, while a member still runs it
+upgrade_members a b
+for name in a b; do
     stop $name
     start old $name
     healthy $name
     runs old $name
     writer_goes_on
 done
-check_writes
+upgrade_members a b c
 
 # Out of member/
 stop c
@@ -48,7 +48,7 @@ stop c
 test -f c.data/member/identity
 (block move-up DIR=c.data)
 test -f c.data/identity
-start old c
+start new c
 healthy c
 writer_goes_on
 stop_writer
@@ -56,6 +56,8 @@ check_writes
 
 # If the old release refuses
 for name in a b c; do stop $name; done
+if old --data-dir a.data 2>refusal.log; then exit 1; fi
+grep --quiet 'log version 2' refusal.log
 mv a.data new.data
 block export DIR=new.data OLD=a.data
 start old a

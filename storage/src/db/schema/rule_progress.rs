@@ -1,8 +1,8 @@
 //! How far the sweep has applied a server's `VersionRule` to the kept history. It is the row `rule` of `meta`.
 //!
 //! ```text
-//! rule  given id u64 · earlier id u64 · waits for i64 ·
-//!       id of the cursor u64 · is provisional u8 · cursor i64 · selective up to i64 · changed up to i64
+//! rule  given id u64 · earlier id u64 · waits for i64 · id of the cursors u64 ·
+//!       cursor i64 · cursor of drops i64 · spared behind i64 · spared up to i64 · selective up to i64 · changed up to i64
 //! ```
 //!
 //! The file has the feature `version-rule` while it lacks something that the rule has removed. The row itself belongs to
@@ -10,18 +10,20 @@
 
 use crate::model::error::Error;
 use crate::model::fields::Fields;
-use crate::model::history::SweepRule;
+use crate::model::history::{SparedSpan, SweepRule};
 use crate::model::types::Revision;
 
 /// The state of the rule in one database file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RuleProgress {
     pub(crate) schedule: RuleSchedule,
-    /// The rule to which `cursor` belongs.
+    pub(crate) spared: SparedSpan,
+    /// The rule to which the cursors belong.
     id: u64,
-    is_provisional: bool,
     /// The sweep has applied that rule to the versions that ended at or below this revision.
     cursor: Revision,
+    /// Up to this one, it has also deleted the versions that the rule drops.
+    drop_cursor: Revision,
     /// Below this revision, a selective rule may have dropped any key.
     pub(crate) selective_upto: Revision,
     /// The rule has changed no version that ended above this revision.
@@ -57,25 +59,31 @@ impl RuleSchedule {
 
 impl RuleProgress {
     /// How far the sweep has applied this rule.
-    pub(crate) fn cursor_of(&self, SweepRule { rule, is_provisional }: &SweepRule) -> Revision {
-        let is_same = self.id == rule.id() && self.is_provisional == *is_provisional;
-        if is_same { self.cursor.max(Revision::FIRST) } else { Revision::FIRST }
+    pub(crate) fn cursor_of(&self, sweep_rule: &SweepRule) -> Revision {
+        if self.id != sweep_rule.rule.id() {
+            return Revision::FIRST;
+        }
+        let has_drops_left = self.drop_cursor < sweep_rule.deletes_upto();
+        Revision::FIRST.max(if has_drops_left { self.drop_cursor } else { self.cursor })
     }
 
     pub(crate) fn advance(&mut self, sweep_rule: &SweepRule, reached: Revision) {
-        self.cursor = self.cursor_of(sweep_rule).max(reached);
-        self.id = sweep_rule.rule.id();
-        self.is_provisional = sweep_rule.is_provisional;
-        if sweep_rule.rule.is_selective() && !sweep_rule.is_provisional {
-            self.selective_upto = self.selective_upto.max(reached);
+        let id = sweep_rule.rule.id();
+        if self.id != id {
+            *self = RuleProgress { id, cursor: Revision(0), drop_cursor: Revision(0), ..*self };
+        }
+        self.cursor = self.cursor.max(reached);
+        self.drop_cursor = self.drop_cursor.max(reached.min(sweep_rule.deletes_upto()));
+        if sweep_rule.rule.is_selective() {
+            self.selective_upto = self.selective_upto.max(self.drop_cursor);
         }
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let RuleSchedule { given_id, earlier_id, waits_for } = self.schedule;
         out.extend([given_id, earlier_id, waits_for.0.cast_unsigned(), self.id].into_iter().flat_map(u64::to_be_bytes));
-        out.push(self.is_provisional.into());
-        for revision in [self.cursor, self.selective_upto, self.changed_upto] {
+        let SparedSpan { behind, upto } = self.spared;
+        for revision in [self.cursor, self.drop_cursor, behind, upto, self.selective_upto, self.changed_upto] {
             out.extend(revision.0.to_be_bytes());
         }
     }
@@ -86,8 +94,9 @@ impl RuleProgress {
         Ok(RuleProgress {
             schedule,
             id: fields.u64()?,
-            is_provisional: fields.u8()? != 0,
             cursor: Revision(fields.i64()?),
+            drop_cursor: Revision(fields.i64()?),
+            spared: SparedSpan { behind: Revision(fields.i64()?), upto: Revision(fields.i64()?) },
             selective_upto: Revision(fields.i64()?),
             changed_upto: Revision(fields.i64()?),
         })

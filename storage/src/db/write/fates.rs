@@ -28,14 +28,15 @@ impl Review<'_> {
         ((_, change), previous): &Succession,
     ) -> Result<Option<Replaced>, Error> {
         let Visit { at, key, .. } = visit;
-        let SweepRule { rule, is_provisional } = sweep_rule;
+        let rule = &sweep_rule.rule;
+        let may_drop = at.main <= sweep_rule.deletes_upto();
         let previous = match previous {
             Some(previous) if at.main > self.oldest_by_key.of(key) => Some(previous.clone()),
             _ => self.stored_before(key, *at)?,
         };
         let Some((previous_at, previous)) = previous else {
             // A deletion goes with the last version that it could bring back.
-            if visit.tombstone && !is_provisional {
+            if visit.tombstone && may_drop {
                 self.drop_before(visit);
                 return Ok(Some(Replaced::Nothing));
             }
@@ -55,7 +56,7 @@ impl Review<'_> {
                 // The versions before it were decided when it arrived.
                 Fate::Kept if rule.is_encrypted(&value) => return Ok(None),
                 Fate::Kept => {}
-                Fate::Dropped if *is_provisional => {}
+                Fate::Dropped if !may_drop => {}
                 Fate::Dropped if self.stored_before(key, previous_at)?.is_none() => {
                     self.drop_before(visit);
                     self.step.drops_put = true;

@@ -238,7 +238,7 @@ impl Maintenance<'_> {
             urgent_defragmentation: self.defragmentation.comes_first(),
             defragmentation: self.defragmentation.is_running(),
             scrub: !self.shared.requests.scrubs.is_empty(),
-            policy: head.retention.policy_waits() || head.retention.erasure_is_due(),
+            policy: head.retention.policy_waits() || head.retention.rows_are_due(),
             compression: head.compression_asked.is_some(),
             measurement: head.disk.waits().measurements_done < head.disk.waits().measurements_asked,
             sweep: if head.retention.sweep_is_due() { Some(head.retention.droppable()) } else { None },
@@ -396,7 +396,7 @@ fn sweep(shared: &Shared, droppable: Revision, within: &RangeInclusive<usize>, r
     failpoint!(Sweep, Err);
     // If space is scarce, a smaller step may fit.
     *rows = commit_space::reserve_sweep(shared, *rows)?;
-    let rule = shared.published().retention.version_rule().cloned();
+    let rule = shared.published().retention.version_rule();
     let report = db.sweep(droppable, *rows, rule.as_ref())?;
     shared.meters.swept(droppable, report, begun, shared.clock.monotonic(), shared.clock.wall_ms());
     publish(shared, |_| {})?;

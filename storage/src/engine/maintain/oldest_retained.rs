@@ -34,8 +34,8 @@ pub(super) fn follow(shared: &Shared) -> Result<(), Error> {
         return store_policy(shared, &change);
     }
 
-    if shared.published().retention.erasure_is_due() {
-        return store_erasure(shared);
+    if shared.published().retention.rows_are_due() {
+        return store_rows(shared);
     }
 
     let now = shared.clock.monotonic();
@@ -77,14 +77,14 @@ fn store_policy(shared: &Shared, change: &PolicyChange) -> Result<(), Error> {
     Ok(())
 }
 
-/// Raises the oldest retained revision to that of a compaction that has ended the kept history. So the sweep need not
-/// wait for the flush of that command.
-fn store_erasure(shared: &Shared) -> Result<(), Error> {
+/// Stores what the last `Forget` commands mean for the kept history. So the sweep need not wait for their flush.
+fn store_rows(shared: &Shared) -> Result<(), Error> {
     let head = shared.published();
     let Some(old) = head.retention.kept().cloned() else { return Ok(()) };
     let mut kept = old.clone();
     kept.raise_oldest_retained(head.retention.erased());
     kept.erasure = head.retention.erasure();
+    kept.rule = head.retention.rule_progress();
     drop(head);
     store(shared, Some(&old), Some(&kept))
 }

@@ -22,7 +22,8 @@ impl Keyspace {
         let shared = &self.inner.shared;
         shared.publish_db(|head| head.retention.ask_for(policy));
         shared.wait_for_db(|head| {
-            if !head.retention.policy_waits() || shared.test_turns.is_by_turns() {
+            let is_stored = !head.retention.policy_waits() && !head.retention.rows_are_due();
+            if is_stored || shared.test_turns.is_by_turns() {
                 return Some(Ok(()));
             }
             shared.over().or_else(|| head.disk.is_commit_blocked().then_some(Error::NoSpace)).map(Err)

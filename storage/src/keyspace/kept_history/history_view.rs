@@ -3,7 +3,7 @@
 use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 
@@ -105,18 +105,20 @@ impl ServerHandle<'_> {
 
         let progress = head.retention.rule_progress().unwrap_or_default();
         let rule = head.retention.version_rule().map(|given| RuleInView {
-            rule: Arc::clone(&given.rule),
-            cursor: progress.cursor_of(given),
+            cursor: progress.cursor_of(&given),
             compacted: head.compacted,
+            drops_upto: given.drops_upto,
+            rule: given.rule,
         });
-        let is_selective = rule.as_ref().is_some_and(|applied| applied.rule.is_selective());
+        let selective = rule.iter().filter(|applied| applied.rule.is_selective()).map(|applied| applied.drops_upto);
+        let selective_below = selective.fold(progress.selective_upto, Revision::max);
         HistoryView {
             keyspace: self.0.unowned(),
             sources: head.sources.clone(),
             oldest_retained_if_quiet: retained.of_all_keys,
             retained,
             rule,
-            selective_below: if is_selective { head.compacted } else { progress.selective_upto },
+            selective_below,
             erasure: head.retention.erasure(),
             current: head.revision,
             time: head.time,

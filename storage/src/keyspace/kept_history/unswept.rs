@@ -25,6 +25,8 @@ pub(super) struct RuleInView {
     /// The sweep has applied the rule up to this revision.
     pub(super) cursor: Revision,
     pub(super) compacted: Revision,
+    /// As in `SweepRule`.
+    pub(super) drops_upto: Revision,
 }
 
 /// What the sweep will do with the old versions of one key.
@@ -61,11 +63,17 @@ impl RuleInView {
         of_key: KeyFate,
     ) -> Result<bool, Error> {
         let at = put.revision_pair();
-        if at.main >= self.compacted || self.rule.fate(put.key(), value, Some(at) < of_key.encrypted_at) == Fate::Kept {
+        if at.main >= self.compacted {
             return Ok(true);
         }
-        let visible = sources.get(put.key(), RevisionPair::last_of(self.compacted))?;
-        Ok(visible.is_some_and(|visible| visible.revision_pair() == at))
+        let is_encrypted_later = Some(at) < of_key.encrypted_at;
+        let must_outlast = match self.rule.fate(put.key(), value, is_encrypted_later) {
+            Fate::Kept => return Ok(true),
+            Fate::Dropped if !is_encrypted_later => self.drops_upto,
+            Fate::Dropped | Fate::KeptWithoutValue => self.compacted,
+        };
+        let visible = sources.get(put.key(), RevisionPair::last_of(must_outlast.max(at.main)))?;
+        Ok(at.main > must_outlast || visible.is_some_and(|visible| visible.revision_pair() == at))
     }
 
     /// The fate of a key whose kept history begins at `oldest_retained`. Errors: `Io`, `Corrupt`.
@@ -117,12 +125,13 @@ impl RuleInView {
         let mut dropped_upto = None;
         for (nth, version) in versions.iter().enumerate().rev() {
             let at = version.revision_pair();
-            let is_dropped = if at.main >= self.compacted {
+            let is_dropped = if at.main >= self.compacted || at.main > self.drops_upto {
                 false
             } else if version.is_tombstone() {
                 true
             } else {
-                let has_ended = nth > 0;
+                let next = nth.checked_sub(1).and_then(|newer| versions.get(newer));
+                let has_ended = next.is_some_and(|next| next.revision_pair().main <= self.drops_upto);
                 has_ended
                     && readable_value(sources, version)?
                         .is_some_and(|value| self.rule.fate(version.key(), &value, false) == Fate::Dropped)

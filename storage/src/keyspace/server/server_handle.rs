@@ -12,7 +12,7 @@ use crate::keyspace::leases::done;
 use crate::keyspace::pending::Pending;
 use crate::locks::lock;
 use crate::model::error::Error;
-use crate::model::history::{SweepRule, VersionRule};
+use crate::model::history::VersionRule;
 use crate::model::types::Revision;
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::recovery::RecoveredState;
@@ -82,8 +82,13 @@ impl ServerHandle<'_> {
     /// Sets which old versions become kept history. Call it before `keep_history`, which stores since when it applies.
     pub fn set_version_rule(self, rule: Arc<dyn VersionRule>) {
         let shared = &self.0.inner.shared;
-        let rule = SweepRule { rule, is_provisional: !shared.sequencer.knows(LogVersion::VERSION_RULE) };
-        shared.publish_db(|head| head.retention.set_rule(rule, self.0.inner.compacted_at_open));
+        let is_final = shared.sequencer.knows(LogVersion::VERSION_RULE);
+        shared.publish_db(|head| {
+            head.retention.set_rule(rule, self.0.inner.compacted_at_open);
+            if is_final {
+                head.retention.finalize_rule();
+            }
+        });
     }
 
     /// True while the volume lacks the space for half of the ballast.

@@ -32,7 +32,7 @@ use crate::db::SmallTables;
 use crate::memtable::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 use crate::model::access::{Access, AccessChange, AccessError};
 use crate::model::error::Error;
-use crate::model::history::HistoryGap;
+use crate::model::history::{HistoryGap, SparedSpan};
 use crate::model::permit::ToTheEnd;
 use crate::model::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnReply};
 use crate::model::request::{AlarmKind, KeyRange};
@@ -114,6 +114,8 @@ pub(crate) struct State {
     pub(crate) access: Arc<Access>,
     /// The revision of the last `Forget` of all keys that this process has applied; 0 if there was none.
     pub(crate) erased: Revision,
+    /// What its last `Forget`s of other ranges have compacted.
+    pub(crate) spared: SparedSpan,
     last_mark_ms: u64,
 }
 
@@ -288,7 +290,8 @@ impl State {
 
     /// Compacts up to `upto` if needed, and ends the kept history of `range` at the compacted revision.
     fn forget(&mut self, sources: &Sources, range: &KeyRange, upto: i64) -> Outcome {
-        let compacts = upto > self.applied.compacted.0;
+        let behind = self.applied.compacted;
+        let compacts = upto > behind.0;
         if compacts {
             self.compact(upto)?;
         }
@@ -297,6 +300,9 @@ impl State {
             self.erased = begins;
             sources.active.write().erased = begins;
         } else if !range.is_empty() {
+            if compacts {
+                self.spared = self.spared.then(SparedSpan { behind, upto: begins });
+            }
             sources.active.write().forgotten.push(HistoryGap::excluded(range.clone(), begins));
         }
         Ok(Reply::Done(begins, compacts))
@@ -452,6 +458,7 @@ impl State {
             writers: tables.writers,
             access: Arc::new(tables.access),
             erased: Revision(0),
+            spared: SparedSpan::default(),
             last_mark_ms: tables.last_mark_ms,
         }
     }

@@ -98,7 +98,7 @@ impl Versions {
     /// No file has a value that a read does not give, and nothing is stored that a read does not find.
     fn check_files(&self, machine: &Machine, keyspace: &Keyspace) -> usize {
         let compacted = keyspace.status().compacted.0;
-        let file = machine.disk.contents(&dir().join("base.redb")).unwrap();
+        let file = machine.disk.contents(dir().join("base.redb")).unwrap();
         let mut gone = 0;
         for (name, versions) in &self.0 {
             for (revision, _) in versions.iter().filter(|(_, value)| value.is_some()) {
@@ -315,4 +315,37 @@ fn a_join_of_gaps_is_reported() {
 
     let losses = keyspace.maintenance().take_history_losses();
     assert!(matches!(&losses[..], [loss] if loss.cause == LossCause::Join && loss.range.start.bytes().len() == 8));
+}
+
+#[test]
+fn a_forget_costs_no_other_key_its_history_until_the_next_compaction() {
+    let mut machine = Machine::new(1);
+    let mut keyspace = open(&machine);
+    let compacted = replace(&keyspace, "compacted", "x");
+    let mut old = Vec::new();
+    for (name, value) in [("other", "x"), ("secret", "s"), ("later", "x")] {
+        old.push(keyspace.put(put(name, value)).wait().unwrap().revision.0);
+        let replaced = keyspace.put(put(name, "o")).wait().unwrap().revision;
+        keyspace.forget(KeyRange::single(key("leak")), replaced).wait().unwrap();
+    }
+
+    let reads = |keyspace: &Keyspace| {
+        let names = [("compacted", compacted), ("other", old[0]), ("secret", old[1]), ("later", old[2])];
+        names.map(|(name, at)| read(&keyspace.history(), name, at))
+    };
+    for _ in 0..2 {
+        let spared = || Read::Value("x".into());
+        assert_eq!(reads(&keyspace), [Read::Absent, spared(), Read::NotKept, spared()]);
+        assert_eq!(keyspace.history().selective_below(), Revision(compacted + 1));
+        settle(&keyspace);
+        machine = machine.after_power_cut(CrashStyle::Sectors);
+        keyspace = open(&machine);
+    }
+
+    replace(&keyspace, "object", "o");
+    for _ in 0..2 {
+        assert_eq!(reads(&keyspace), [Read::Absent, Read::Absent, Read::NotKept, Read::Absent]);
+        settle(&keyspace);
+    }
+    assert_eq!(keyspace.history().key_at(RevisionPair { main: Revision(old[0]), sub: 0 }), Ok(None));
 }

@@ -61,10 +61,11 @@ async fn each_difference(
         }
         if !change.before_is_corrupt && !change.after_is_corrupt {
             visit(KeyFinding::Change(Box::new(change)));
-        } else if change.after.is_none() || if change.before.is_some() { scope.changed } else { scope.delete_new } {
-            if !selection.is_ephemeral(&key) {
-                visit(KeyFinding::Lost(key, LossReason::of_unreadable(&change)));
-            }
+            continue;
+        }
+        let is_wanted = if change.before.is_some() { scope.changed } else { scope.delete_new };
+        if (change.after.is_none() || is_wanted) && !selection.is_ephemeral(&key) {
+            visit(KeyFinding::Lost(key, LossReason::of_unreadable(&change)));
         }
     }
 
