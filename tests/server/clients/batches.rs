@@ -30,7 +30,7 @@ async fn an_add_on_neither_buries_a_change_nor_takes_its_command() {
     let told = server.run(&format!("history -n a --since {since}")).unwrap();
     assert!(told.contains("spec: 149 -> 150\nfolded: 149 earlier changes"), "{told}");
     assert!(told.lines().count() < 15 && !told.contains("links"), "{told}");
-    assert_eq!(follow_advice(&server, &told), ["4..4 -n a", "154..154 -n a"]);
+    assert_eq!(follow_advice(&server, &told), ["4..4 -n a configmaps/dns", "154..154 -n a configmaps/status"]);
     assert!(text(&mut client, "configmaps/a/dns").await.contains(r#""spec":1"#));
 }
 
@@ -67,7 +67,10 @@ async fn each_command_follows_its_batch_and_covers_all_of_it_and_nothing_else() 
         "by kubectl-patch:",
     ];
     assert!(order.map(|part| told.find(part).expect(&told)).is_sorted() && !told.contains("theirs"), "{told}");
-    assert_eq!(follow_advice(&server, &told), ["6..6 -A", "8..8 -n a", "9..9 -n a"]);
+    assert_eq!(
+        follow_advice(&server, &told),
+        ["6..6 clusterroles/reader", "8..8 -n a configmaps/conf", "9..9 -n a configmaps/other"]
+    );
     for (key, spec) in keys.into_iter().zip([1, 2, 1, 1]) {
         assert!(text(&mut client, key).await.contains(&format!(r#""spec":{spec}"#)), "{key}");
     }
@@ -147,18 +150,48 @@ async fn a_moment_restores_a_deleted_or_terminating_object_as_it_was_and_spares_
 }
 
 #[tokio::test]
-#[ignore = "the store does not record who wrote, so these writes look like one apply of two objects"]
-async fn known_fault_the_undo_of_a_mistake_spares_a_colleagues_write_with_the_same_tool_within_the_pause() {
+async fn the_command_of_a_small_batch_names_its_objects_and_any_plan_can_leave_one_out() {
     let (server, mut client) = connected().await;
-    let [mistake, theirs] = ["configmaps/a/mistake", "configmaps/a/theirs"];
-    let since = write_all(&mut client, &[mistake, theirs].map(|key| written(key, "kubectl-create", 1))).await;
-    write_all(&mut client, &[mistake, theirs].map(|key| written(key, "kubectl-apply", 2))).await;
+    let keys = ["configmaps/a/mistake", "configmaps/a/slip", "configmaps/a/theirs"];
+    for (spec, tool) in [(1, "kubectl-create"), (2, "kubectl-apply")] {
+        write_all(&mut client, &keys.map(|key| written(key, tool, spec))).await;
+    }
+    let told = server.run("history -n a --since 4").unwrap();
+    let named = "5..7 -n a configmaps/mistake configmaps/slip configmaps/theirs";
+    assert!(told.contains(&format!("  sternpost undo {named} --endpoints")), "{told}");
 
-    let told = server.run(&format!("history -n a --since {since}")).unwrap();
-    let below_the_mistake = told.lines().find(|line| line.starts_with("  sternpost undo ")).unwrap();
-    follow_advice(&server, below_the_mistake);
-    assert!(text(&mut client, mistake).await.contains(r#""spec":1"#), "{told}");
-    assert!(text(&mut client, theirs).await.contains(r#""spec":2"#), "{told}");
+    let without_theirs = [
+        "5..7 -n a cm/mistake cm/slip",
+        "5..7 /registry/configmaps/a/mistake /registry/configmaps/a/slip",
+        "5..7 -n a --except cm/theirs",
+        "-n a --to 4 --changed --except /registry/configmaps/a/theirs",
+    ];
+    for words in without_theirs {
+        let plan = check(&server, &format!("{words} --dry-run"), 0, &["would write 2 keys"]);
+        assert!(!plan.contains("put back  configmaps/a/theirs"), "{plan}");
+    }
+    check(&server, "5..7 -n a --except cm/thiers", 1, &["cm/thiers has no history"]);
+    check(&server, "-n a cm/mistake cm/slip cm/theirs", 2, &["several keys need revisions"]);
+
+    check(&server, &format!("{named} --except cm/theirs"), 0, &["configmaps/a/theirs: it is given as --except"]);
+    for (key, spec) in keys.into_iter().zip([1, 1, 2]) {
+        assert!(text(&mut client, key).await.contains(&format!(r#""spec":{spec}"#)), "{key}");
+    }
+}
+
+#[tokio::test]
+async fn a_script_that_alternates_between_two_folders_gets_a_command_for_each() {
+    let (server, mut client) = connected().await;
+    let since = write_all(&mut client, &Vec::from_iter((0..12).map(|nth| format!("/app/old/{nth:02}=user")))).await;
+    for nth in 0..12 {
+        write_all(&mut client, &[format!("/app/new/{nth:02}=broken"), format!("/app/old/{nth:02}")]).await;
+    }
+    write_all(&mut client, &["/app/old/late=sign-up".to_owned()]).await;
+
+    let told = server.run(&format!("history --prefix /app/ --since {since}")).unwrap();
+    let (of_script, _) = told.rsplit_once("\n\n").unwrap();
+    assert_eq!(follow_advice(&server, of_script), ["14..36 --prefix /app/new/", "15..37 --prefix /app/old/"]);
+    assert_eq!(server.run("get --prefix /app/ --count-only").unwrap().trim(), "13");
 }
 
 #[tokio::test]
@@ -239,7 +272,7 @@ async fn an_autoscalers_replicas_stay_and_a_persons_are_a_conflict() {
     check(&server, "3..3", 0, &["bad -> good"]);
     assert!(text(&mut client, "deployments/a/web").await.contains(r#""good","replicas":8"#));
 
-    check(&server, "4..4", 1, &["an autoscaler controls it"]);
+    check(&server, "4..4", 0, &["spared    deployments/a/web: a later write of an autoscaler"]);
 }
 
 #[tokio::test]

@@ -125,7 +125,7 @@ async fn what_a_living_owner_removed_stays_deleted_also_in_a_second_undo() {
     assert!(stopped.stderr.contains("a running deletion was stopped"), "{}", stopped.stderr);
     assert_eq!(written_keys(&stopped.stdout), ["namespaces/ci", "cronjobs/ci/tick", "jobs/ci/new"]);
     assert!(!value(&mut client, "/registry/namespaces/ci").await.unwrap().contains("deletionTimestamp"));
-    assert!(server.run(&format!("{undo} --yes")).unwrap_err().contains("nothing to undo"));
+    assert!(restored(&server, undo).is_empty());
     assert_eq!(restored(&server, &format!("{undo} -n ci job/old")), ["jobs/ci/old"]);
 }
 
@@ -154,7 +154,8 @@ async fn an_owned_namespace_comes_back_behind_its_owner_and_with_its_content() {
     let whole = write(&mut client, &objects.each_ref().map(String::as_str)).await;
     let to_moment = format!("undo tenant/team --to {whole}");
     for undo in [&to_moment, "undo tenant/team --deleted --since 1h", "undo --deleted --since 1h"] {
-        write(&mut client, &["/registry/example.com/", "/registry/secrets/", "/registry/namespaces/"]).await;
+        let marked = object("namespaces/shop", &(OF_CONTROLLER.replace("web", "team") + TERMINATING), "");
+        write(&mut client, &["/registry/example.com/", &marked, "/registry/secrets/", "/registry/namespaces/"]).await;
         assert_eq!(
             restored(&server, undo),
             ["example.com/tenants/team", "namespaces/shop", "secrets/shop/db"],
@@ -245,7 +246,7 @@ async fn a_search_beyond_the_history_does_not_claim_that_nothing_was_deleted() {
     assert_eq!(summary(&server, "history --deleted --since 4"), ["nothing was deleted"]);
 
     write(&mut client, &["/b"]).await;
-    assert!(server.run("undo --deleted --since 1h --yes").unwrap_err().contains("the undo may be incomplete"));
+    assert!(server.run("undo --deleted --since 1h --yes").unwrap().contains("earlier changes are unknown"));
     assert_eq!(value(&mut client, "/b").await.as_deref(), Some("1"));
 }
 

@@ -6,6 +6,7 @@ use std::process::Stdio;
 use etcd_client::{Client, CompactionOptions, Compare, CompareOp, DeleteOptions, GetOptions, Txn, TxnOp};
 use kit::support::program::Run;
 use kit::support::server::Server;
+use objects::keys::KubeRegistry;
 
 use super::users::guarded;
 use super::{connected, refused};
@@ -54,8 +55,11 @@ fn check_fails(server: &Server, line: &str, part: &str) {
 pub(super) fn object(key: &str, metadata: &str, rest: &str) -> String {
     let (name, kind) =
         (key.rsplit('/').next().unwrap(), if key.contains("claims") { "PersistentVolumeClaim" } else { "K" });
+    let stored_at = format!("/registry/{key}");
+    let namespace = KubeRegistry::new("/registry").parse(stored_at.as_bytes()).and_then(|object| object.namespace);
+    let namespace = namespace.map(|name| format!(r#""namespace":"{name}","#)).unwrap_or_default();
     format!(
-        r#"/registry/{key}={{"apiVersion":"v1","kind":"{kind}","metadata":{{"name":"{name}","uid":"{name}"{metadata}}}{rest}}}"#
+        r#"/registry/{key}={{"apiVersion":"v1","kind":"{kind}","metadata":{{"name":"{name}",{namespace}"uid":"{name}"{metadata}}}{rest}}}"#
     )
 }
 
@@ -74,8 +78,8 @@ async fn compacted_history_is_read_after_a_crash_until_it_is_turned_off() {
     assert_eq!(
         told(&server, "history --prefix /a/ --since 9d --limit 2"),
         format!(
-            "4  /a/x  changed|red -> blue|to undo 1 change:|sternpost undo 4..4 --prefix /a/ --endpoints {0}|\
-             5  /a/y  deleted|to undo 1 change:|sternpost undo 5..5 --prefix /a/ --endpoints {0}",
+            "4  /a/x  changed|red -> blue|to undo 1 change:|sternpost undo 4..4 /a/x --endpoints {0}|\
+             5  /a/y  deleted|to undo 1 change:|sternpost undo 5..5 /a/y --endpoints {0}",
             server.url()
         )
     );
@@ -201,7 +205,7 @@ async fn undo_follows_the_rules_of_kubernetes() {
     write(&mut client, &[&web(6), "/registry/", &before[7]]).await;
     check_fails(&server, "undo -n shop deploy/web --to 12", "it needs /registry/namespaces/shop, which is deleted");
     let plan = [
-        "restore   namespaces/shop (skips 1 write of its deletion)",
+        "restore   namespaces/shop",
         "restore   persistentvolumeclaims/shop/data",
         "restore   configmaps/shop/tenant",
         "restore   deployments/shop/web",
@@ -224,7 +228,7 @@ async fn undo_follows_the_rules_of_kubernetes() {
         server
             .run("show -n shop deploy/web")
             .unwrap()
-            .ends_with("generation: 9\n  name: web\n  uid: web\nspec: 4\nstatus: 8\n")
+            .ends_with("generation: 9\n  name: web\n  namespace: shop\n  uid: web\nspec: 4\nstatus: 8\n")
     );
 }
 
@@ -351,7 +355,9 @@ async fn a_named_object_whose_owner_is_gone_comes_back_without_it() {
         assert!(told(&server, &format!("undo -n pg {name} --to 4 --yes")).contains("without ownerReferences"));
     }
     assert_eq!(stored(&mut client, "secrets/pg/login").await.unwrap().1, secret(b""));
-    assert!(server.run("show -n pg pvc/data").unwrap().ends_with("metadata:\n  name: data\n  uid: data\n"));
+    assert!(
+        server.run("show -n pg pvc/data").unwrap().ends_with("metadata:\n  name: data\n  namespace: pg\n  uid: data\n")
+    );
 }
 
 #[tokio::test]
@@ -487,7 +493,7 @@ async fn a_named_object_comes_back_with_its_dependents_and_a_key_warns_of_them()
     assert_eq!(
         told(&server, &format!("undo -n pg sts/db --to {to} --yes")).replace("restore   /registry/", ""),
         "statefulsets/pg/db|persistentvolumeclaims/pg/data (gets its ownerReferences 2 s later)|configmaps/pg/of-data|\
-         wrote 3 keys, revision 9"
+         left out  /registry/pods/pg/db-0: K db controls it|wrote 3 keys, revision 9"
     );
 }
 

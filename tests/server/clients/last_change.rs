@@ -256,8 +256,8 @@ async fn the_advice_after_a_failed_check_works() {
     // The same commands take back no later write.
     write_all(&mut client, &[deleted("deployments"), conf("later")]).await;
     assert_eq!(advice.len(), 2);
-    check(&server, &advice[0], 1, &["conflict: a later write changed data"]);
-    check(&server, &advice[1], 1, &["leaving out 1 key that somebody deleted after"]);
+    check(&server, &advice[0], 0, &["spared    configmaps/a/conf: a later write changed data"]);
+    check(&server, &advice[1], 1, &["deployments/a/web: conflict: a later write created it anew, and another"]);
 }
 
 #[tokio::test]
@@ -439,7 +439,7 @@ async fn an_empty_undo_names_the_deleted_definition() {
     write_all(&mut client, &[definition, object("pods/a/pod", &controlled_by("set"), ""), deleted("pods")]).await;
     delete_family(&mut client).await;
     write_all(&mut client, &[deleted("apiextensions")]).await;
-    check(&server, "--deleted --since 1 -n a", 1, &["apps.example.com, which is deleted: undo that first"]);
+    check(&server, "--deleted --since 1 -n a", 1, &["apps.example.com, which is deleted; undo that first"]);
 }
 
 #[tokio::test]

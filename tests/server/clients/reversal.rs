@@ -14,15 +14,20 @@ fn web(image: &str, replicas: u8) -> String {
 }
 
 #[tokio::test]
-async fn later_fields_stay_and_a_conflict_needs_force() {
+async fn later_fields_stay_and_a_spared_object_needs_force() {
     let (server, mut client) = connected().await;
     write_all(&mut client, &[web("good", 1), web("bad", 1), web("bad", 8)]).await;
     assert_eq!(answer_late(&server, &mut client, "3..3", &[web("bad", 9)]).await.0, Some(0));
     assert!(text(&mut client, "statefulsets/a/web").await.contains(r#""good","replicas":9"#));
-    check(&server, "3..3", 1, &["it is undone already"]);
+    check(&server, "3..3", 0, &["nothing to write"]);
 
     write_all(&mut client, &[web("theirs", 7)]).await;
-    check(&server, "3..3 -n a sts/web", 1, &["conflict: a later write changed spec.image (bad -> theirs)"]);
+    check(
+        &server,
+        "3..3 -n a sts/web",
+        0,
+        &["spared    statefulsets/a/web: a later write changed spec.image (bad -> theirs)"],
+    );
     check(&server, "3..3 --force", 0, &[]);
     assert!(text(&mut client, "statefulsets/a/web").await.contains(r#""good","replicas":7"#));
 }
@@ -33,7 +38,8 @@ async fn wrong_revisions_are_refused_and_a_key_may_look_like_a_range() {
     write(&mut client, &["a=1", "2..2=old", "2..2=new"]).await;
     check(&server, "3..2", 2, &["the lower number first"]);
     check(&server, "2..9", 1, &["9 is a future revision"]);
-    check(&server, "2..2", 0, &["delete    a", "wrote 1 key"]);
+    check(&server, "2..2", 2, &["2..2 is also a key"]);
+    check(&server, "2..2 --prefix=", 0, &["delete    a", "wrote 1 key"]);
     assert_eq!(follow_advice(&server, &server.run("history 2..2").unwrap()), ["4..4 2..2"]);
     assert_eq!(client.get("2..2", None).await.unwrap().kvs()[0].value(), b"old");
 }
@@ -44,8 +50,8 @@ async fn a_batch_that_the_limit_cuts_is_undone_whole() {
     client.txn(Txn::new().and_then(["/a", "/b"].map(|key| TxnOp::put(key, "1", None)))).await.unwrap();
     write(&mut client, &["/c=1"]).await;
     let told = server.run("history --prefix / --limit 2").unwrap();
-    assert!(!told.contains("/a ") && told.contains("and 1 more in this batch"), "{told}");
-    assert_eq!(follow_advice(&server, &told), ["2..2 --prefix /", "3..3 --prefix /"]);
+    assert!(!told.contains("/a  ") && told.contains("and 1 more in this batch"), "{told}");
+    assert_eq!(follow_advice(&server, &told), ["2..2 /a /b", "3..3 /c"]);
 }
 
 #[tokio::test]
@@ -70,7 +76,7 @@ async fn a_claim_returns_with_its_owner() {
     write_all(&mut client, &[web("good", 2), claim, deleted("statefulsets"), deleted("persistent")]).await;
     let told = server.run("history -n a --since 3").unwrap();
     assert!(told.contains("hidden: 1 write") && server.run("history -n a --since 3 --all").unwrap().contains("a/data"));
-    assert_eq!(follow_advice(&server, &told), ["4..4 -n a"]);
+    assert_eq!(follow_advice(&server, &told), ["4..4 -n a statefulsets/web"]);
     assert_ne!(text(&mut client, "persistentvolumeclaims/a/data").await, "");
 }
 
@@ -146,7 +152,7 @@ async fn no_deletion_takes_a_claim_a_namespace_or_a_lock_along() {
 #[tokio::test]
 async fn a_withheld_edit_keeps_what_was_created_with_it() {
     let (server, mut client) = connected().await;
-    write_all(&mut client, &[web("good", 1), object("configmaps/a/new", "", ""), web("bad", 1), web("theirs", 1)])
+    write_all(&mut client, &[web("good", 1), object("configmaps/a/new", "", ""), web("bad", 2), web("theirs", 2)])
         .await;
     check(&server, "3..4", 1, &["a/new: statefulsets/a/web is not undone, and may need it"]);
     check(&server, "3..5", 0, &["delete    configmaps/a/new", "wrote 2 keys"]);
@@ -192,5 +198,5 @@ async fn half_a_run_of_helm_is_withheld_and_a_typed_range_names_its_cluster_role
     write_all(&mut client, &[record("pending-install"), object("clusterroles/reader", "", ""), record("deployed")])
         .await;
     check(&server, "4..4 -n a", 1, &["Helm was still at work then"]);
-    check(&server, "2..4 -n a", 0, &["clusterroles/reader: this cluster-wide object was changed", "wrote 1 key"]);
+    check(&server, "2..4 -n a", 0, &["clusterroles/reader: this cluster-wide object has a change", "wrote 1 key"]);
 }

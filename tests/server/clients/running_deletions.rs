@@ -89,7 +89,7 @@ async fn a_deletion_that_a_finalizer_holds_is_stopped_and_its_range_is_not_undon
 
     write_all(&mut client, &[deleted("configmaps/shop/late")]).await;
     check(&server, "5..5 -n shop", 0, &["restore   configmaps/shop/late"]);
-    check(&server, "5..5 -n shop", 1, &["it is undone already"]);
+    check(&server, "5..5 -n shop", 0, &["nothing to write"]);
 }
 
 #[tokio::test]

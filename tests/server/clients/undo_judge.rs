@@ -2,16 +2,17 @@
 //!
 //! The test knows who made each write, and the store does not. All actors write without a pause. So no other actor takes
 //! the mistake's action with its tool in its place: nothing could tell the two apart.
+//!
+//! The store is a lived-in one, and the user has one prefix wherever the listing allows that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use etcd_client::{Client, GetOptions, PutOptions, Txn, TxnOp};
+use etcd_client::{GetOptions, PutOptions, Txn, TxnOp};
 use kit::Rng;
-use kit::support::program::{Run, sternpost};
-use kit::support::server::Server;
 use serde_json::{Value, json};
 
 use super::connected;
+use super::lived_in::LivedInStore;
 
 const FIELDS: [&str; 2] = ["image", "size"];
 const APPLY: &str = "kubectl-client-side-apply";
@@ -19,7 +20,6 @@ const GITOPS: &str = "kustomize-controller";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Actor {
-    Founder,
     Mistake,
     Colleague,
     SteadyWriter,
@@ -37,14 +37,16 @@ enum Action {
 
 /// A key and a field of its `spec`. A plain key has one field without a name.
 type Cell = (String, &'static str);
+/// The values, with the tool that wrote each.
+type Cells = BTreeMap<Cell, (String, &'static str)>;
 
 /// A store, and the truth about its writes. Every value names its author, and is unique.
 struct Accident {
-    server: Server,
-    client: Client,
+    store: LivedInStore,
+    /// Who runs the commands.
+    user: &'static str,
     rng: Rng,
-    /// With the tool that wrote each.
-    cells: BTreeMap<Cell, (String, &'static str)>,
+    cells: Cells,
     /// What the mistake replaced, where nobody has written since.
     owed: BTreeMap<Cell, Option<String>>,
     has_conflict: bool,
@@ -69,20 +71,71 @@ fn fields_of(key: &str) -> &'static [&'static str] {
     if is_object(key) { &FIELDS } else { &[""] }
 }
 
+fn stored(cells: &Cells, key: &str) -> String {
+    let cell = |field| &cells[&(key.to_owned(), field)];
+    if !is_object(key) {
+        return cell("").0.clone();
+    }
+
+    let mut owned = BTreeMap::<_, BTreeMap<_, Value>>::new();
+    for field in FIELDS {
+        owned.entry(cell(field).1).or_default().insert(format!("f:{field}"), json!({}));
+    }
+    let managers = owned.iter().map(|(tool, fields)| {
+            json!({"manager": tool, "operation": "Update", "apiVersion": "v1", "fieldsV1": {"f:spec": fields}})
+        });
+    let [name, namespace] = [0, 1].map(|nth| key.rsplit('/').nth(nth));
+    let namespace = if key.contains("/configmaps/") { namespace } else { None };
+    let metadata =
+        json!({"name": name, "namespace": namespace, "uid": key, "managedFields": Value::from_iter(managers)});
+    let spec = BTreeMap::from(FIELDS.map(|field| (field, &cell(field).0)));
+    json!({"apiVersion": "v1", "kind": "K", "metadata": metadata, "spec": spec}).to_string()
+}
+
+fn founded(tool: &'static str, prefix: &str, names: &str) -> Vec<(&'static str, String)> {
+    names.split(' ').map(|name| (tool, format!("{prefix}{name}"))).collect()
+}
+
 impl Accident {
-    async fn new(seed: u64) -> Accident {
-        let (server, client) = connected().await;
+    /// `founded` has the keys that are older than the history, each with its tool.
+    async fn new(seed: u64, own_prefix: &str, founded: &[(&'static str, String)]) -> Accident {
+        let mut cells = BTreeMap::new();
+        let (server, mut client) = connected().await;
+        for (tool, key) in founded {
+            cells.extend(fields_of(key).iter().map(|field| ((key.clone(), *field), (format!("Founder-{key}"), *tool))));
+            client.put(key.as_str(), stored(&cells, key), None).await.unwrap();
+        }
+
+        let flags = if is_object(own_prefix) { &[] } else { ["--history-retention=24h"].as_slice() };
+        let mut store = LivedInStore::after((server, client), own_prefix, flags).await;
         Accident {
-            server,
-            client,
+            revision: store.live_on().await,
+            store,
+            user: "root",
             rng: Rng::new(seed),
-            cells: BTreeMap::new(),
+            cells,
             owed: BTreeMap::new(),
             has_conflict: false,
             mistake: Vec::new(),
-            revision: 1,
             log: format!("seed {seed}\n"),
         }
+    }
+
+    /// Also returns the user's cluster, and another.
+    async fn among_clusters(seed: u64) -> (Accident, [&'static str; 2]) {
+        let clusters = if seed % 2 == 0 { ["/registry", "/tenant"] } else { ["/tenant", "/registry"] };
+        let [own, _] = clusters;
+        let mut keys = [
+            founded("kubectl-create", own, "/configmaps/blog/a /configmaps/blog/b /clusterrolebindings/admin"),
+            founded(GITOPS, own, "/configmaps/shop/synced"),
+            founded("agent", own, "/configmaps/shop/status"),
+        ]
+        .concat();
+        for cluster in clusters {
+            keys.extend(founded("kubectl-create", &format!("{cluster}/namespaces/"), "kube-system shop blog"));
+            keys.extend(founded("kubectl-create", &format!("{cluster}/configmaps/shop/"), "k0 k1 k2 k3 k4"));
+        }
+        (Accident::new(seed, &format!("{own}/"), &keys).await, clusters)
     }
 
     fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
@@ -94,31 +147,12 @@ impl Accident {
         BTreeSet::from_iter(keys).into_iter().collect()
     }
 
-    fn stored(&self, key: &str) -> String {
-        let cell = |field| &self.cells[&(key.to_owned(), field)];
-        if !is_object(key) {
-            return cell("").0.clone();
-        }
-
-        let mut owned = BTreeMap::<_, BTreeMap<_, Value>>::new();
-        for field in FIELDS {
-            owned.entry(cell(field).1).or_default().insert(format!("f:{field}"), json!({}));
-        }
-        let managers = owned.iter().map(|(tool, fields)| {
-            json!({"manager": tool, "operation": "Update", "apiVersion": "v1", "fieldsV1": {"f:spec": fields}})
-        });
-        let name = key.rsplit('/').next();
-        let metadata = json!({"name": name, "uid": key, "managedFields": Value::from_iter(managers)});
-        let spec = BTreeMap::from(FIELDS.map(|field| (field, &cell(field).0)));
-        json!({"apiVersion": "v1", "kind": "K", "metadata": metadata, "spec": spec}).to_string()
-    }
-
     /// Writes some keys in one revision.
     async fn write(&mut self, actor: Actor, tool: &'static str, action: Action, keys: &[String]) {
         self.revision += 1;
         self.log += &format!("{} {actor:?} {tool} {action:?} {keys:?}\n", self.revision);
         let lease =
-            if actor == Actor::LeaseHolder { self.client.lease_grant(600, None).await.unwrap().id() } else { 0 };
+            if actor == Actor::LeaseHolder { self.store.client.lease_grant(600, None).await.unwrap().id() } else { 0 };
 
         let mut operations = Vec::new();
         for key in keys {
@@ -133,10 +167,10 @@ impl Accident {
             }
             operations.push(match action {
                 Action::Delete => TxnOp::delete(key.as_str(), None),
-                _ => TxnOp::put(key.as_str(), self.stored(key), Some(PutOptions::new().with_lease(lease))),
+                _ => TxnOp::put(key.as_str(), stored(&self.cells, key), Some(PutOptions::new().with_lease(lease))),
             });
         }
-        let written = self.client.txn(Txn::new().and_then(operations)).await.unwrap();
+        let written = self.store.client.txn(Txn::new().and_then(operations)).await.unwrap();
         assert_eq!(written.header().unwrap().revision(), self.revision, "{}", self.log);
     }
 
@@ -170,14 +204,8 @@ impl Accident {
         }
     }
 
-    async fn found(&mut self, tool: &'static str, prefix: &str, names: &str) {
-        for name in names.split(' ') {
-            self.write(Actor::Founder, tool, Action::Create, &[format!("{prefix}{name}")]).await;
-        }
-    }
-
     async fn read(&mut self) -> BTreeMap<Cell, String> {
-        let all = self.client.get("/", Some(GetOptions::new().with_prefix())).await.unwrap();
+        let all = self.store.client.get("/", Some(GetOptions::new().with_prefix())).await.unwrap();
         let mut cells = BTreeMap::new();
         for found in all.kvs() {
             let [key, value] = [found.key_str().unwrap(), found.value_str().unwrap()];
@@ -190,8 +218,10 @@ impl Accident {
     }
 
     /// The printed commands that name a revision of the mistake, newest first.
-    fn commands(&mut self, choice: &str) -> Vec<String> {
-        let told = self.server.run(&format!("history {choice}")).unwrap();
+    async fn commands(&mut self, (user, choice): (&'static str, String)) -> Vec<String> {
+        self.revision = self.store.live_on().await;
+        self.user = user;
+        let told = self.store.run_as(user, &format!("history {choice}")).printed();
         self.log += &format!("history {choice}\n{told}");
         let has_mistake = |words: &&str| {
             let mut ranges = words.split(' ').next().unwrap().split(',').map(|range| range.split_once("..").unwrap());
@@ -208,9 +238,8 @@ impl Accident {
         let mut has_failed = false;
         let mut state = self.read().await;
         for words in commands {
-            let ended = sternpost(&format!("undo {words} --yes --no-wait")).run();
+            let ended = self.store.run_as(self.user, &format!("undo {words} --yes --no-wait"));
             self.log += &format!("undo {words}: {}\n{}{}", ended.status, ended.stdout, ended.stderr);
-            has_failed |= !ended.status.success();
 
             let before = std::mem::replace(&mut state, self.read().await);
             let changed =
@@ -219,9 +248,13 @@ impl Accident {
             if changed.iter().any(|cell| self.mistake.iter().any(|(_, key)| *key == cell.0)) {
                 let harmed = changed.iter().find(|cell| self.owed.get(cell) != Some(&state.get(cell).cloned()));
                 assert!(harmed.is_none(), "{}the undo has changed another actor's {harmed:?}", self.log);
+                has_failed |= !ended.status.success();
+            } else {
+                has_failed |= !ended.status.success() && self.has_conflict;
             }
         }
 
+        assert!(self.has_conflict || !has_failed, "{}a complete undo has failed", self.log);
         // An object that keeps its change may need what was created with it.
         let may_stay = |old: &Option<String>| old.is_none() && self.has_conflict && has_failed;
         let missed = self.owed.iter().find(|(cell, old)| state.get(cell) != old.as_ref() && !may_stay(old));
@@ -232,11 +265,11 @@ impl Accident {
         for _ in 0..writes {
             let action = self.pick(&[Action::Create, Action::Edit, Action::Delete]);
             match self.rng.below(6) {
-                0 | 1 if action != mistake => self.act(Actor::Colleague, "", action, "/cfg/k").await,
-                0..=2 => self.act(Actor::Colleague, "", action, "/team/").await,
-                3 => self.act(Actor::SteadyWriter, "", Action::Create, "/orders/").await,
-                4 => self.act(Actor::SteadyWriter, "", Action::Edit, "/cfg/heartbeat").await,
-                _ => self.act(Actor::LeaseHolder, "", Action::Edit, "/cfg/leader").await,
+                0 | 1 if action != mistake => self.act(Actor::Colleague, "", action, "/app/cfg/k").await,
+                0..=2 => self.act(Actor::Colleague, "", action, "/app/team/").await,
+                3 => self.act(Actor::SteadyWriter, "", Action::Create, "/app/orders/").await,
+                4 => self.act(Actor::SteadyWriter, "", Action::Edit, "/app/cfg/heartbeat").await,
+                _ => self.act(Actor::LeaseHolder, "", Action::Edit, "/app/cfg/leader").await,
             }
         }
     }
@@ -265,32 +298,34 @@ impl Accident {
 #[tokio::test]
 async fn the_printed_undos_of_plain_keys_take_back_the_mistake_and_no_other_write() {
     for seed in seeds() {
-        let mut accident = Accident::new(seed).await;
-        accident.found("", "/cfg/", "k0 k1 k2 k3 k4 k5 k6 k7 heartbeat").await;
-        accident.found("", "/team/", "a b c").await;
-        accident.write(Actor::LeaseHolder, "", Action::Create, &["/cfg/leader".to_owned()]).await;
+        let keys = [founded("", "/app/cfg/", "k0 k1 k2 k3 k4 k5 k6 k7 heartbeat"), founded("", "/app/team/", "a b c")];
+        let mut accident = Accident::new(seed, "/app/", &keys.concat()).await;
+        accident.write(Actor::LeaseHolder, "", Action::Create, &["/app/cfg/leader".to_owned()]).await;
         let since = accident.revision;
 
         let action = [Action::Delete, Action::Edit, Action::Create][seed as usize % 3];
         accident.plain_bystanders(action, 5).await;
         if action != Action::Create && accident.rng.below(2) == 0 {
-            accident.write(Actor::Mistake, "", action, &accident.keys("/cfg/k")).await;
+            accident.write(Actor::Mistake, "", action, &accident.keys("/app/cfg/k")).await;
         } else {
             for _ in 0..4 {
-                accident.act(Actor::Mistake, "", action, "/cfg/k").await;
+                accident.act(Actor::Mistake, "", action, "/app/cfg/k").await;
                 let writes = accident.rng.below(2);
                 accident.plain_bystanders(action, writes).await;
             }
         }
         accident.plain_bystanders(action, 5).await;
         for _ in 0..60 {
-            accident.act(Actor::SteadyWriter, "", Action::Edit, "/cfg/heartbeat").await;
+            accident.act(Actor::SteadyWriter, "", Action::Edit, "/app/cfg/heartbeat").await;
         }
 
-        let choice = accident
-            .pick(&["--prefix /", "--prefix /cfg/", "--prefix / --limit 30", &format!("--since {since}")])
-            .to_owned();
-        let commands = accident.commands(&choice);
+        let choice = accident.pick(&[
+            ("ann", "--prefix /app/".to_owned()),
+            ("ann", "--prefix /app/cfg/".to_owned()),
+            ("ann", "--prefix /app/ --limit 30".to_owned()),
+            ("root", format!("--since {since}")),
+        ]);
+        let commands = accident.commands(choice).await;
         accident.plain_bystanders(action, 3).await;
         accident.judge(&commands).await;
     }
@@ -299,18 +334,8 @@ async fn the_printed_undos_of_plain_keys_take_back_the_mistake_and_no_other_writ
 #[tokio::test]
 async fn the_printed_undos_of_objects_take_back_the_mistake_and_no_other_write() {
     for seed in seeds() {
-        let mut accident = Accident::new(seed).await;
-        let clusters = accident.pick(&[["/registry", "/tenant"], ["/tenant", "/registry"]]);
-        for cluster in clusters {
-            accident.found("kubectl-create", &format!("{cluster}/namespaces/"), "kube-system shop blog").await;
-            accident
-                .found("kubectl-create", &format!("{cluster}/configmaps/"), "shop/k0 shop/k1 shop/k2 shop/k3 shop/k4")
-                .await;
-        }
+        let (mut accident, clusters) = Accident::among_clusters(seed).await;
         let [own, _] = clusters;
-        accident.found("kubectl-create", own, "/configmaps/blog/a /configmaps/blog/b /clusterrolebindings/admin").await;
-        accident.found(GITOPS, own, "/configmaps/shop/synced").await;
-        accident.found("agent", own, "/configmaps/shop/status").await;
         accident.write(Actor::LeaseHolder, "", Action::Create, &["/service/leader".to_owned()]).await;
         let since = accident.revision;
 
@@ -335,14 +360,41 @@ async fn the_printed_undos_of_objects_take_back_the_mistake_and_no_other_write()
         }
 
         let choice = accident.pick(&[
-            format!("-n shop --etcd-prefix {own}"),
-            format!("-n shop --limit 30 --etcd-prefix {own}"),
-            format!("--since {since} --etcd-prefix {own}"),
-            format!("--prefix {own}/configmaps/"),
-            format!("--since {since}"),
+            ("ann", format!("-n shop --etcd-prefix {own}")),
+            ("ann", format!("-n shop --limit 30 --etcd-prefix {own}")),
+            ("ann", format!("--since {since} --etcd-prefix {own}")),
+            ("ann", format!("--prefix {own}/configmaps/")),
+            ("root", format!("--since {since}")),
         ]);
-        let commands = accident.commands(&choice);
+        let commands = accident.commands(choice).await;
         accident.cluster_bystanders(clusters, mistake, 3).await;
         accident.judge(&commands).await;
+    }
+}
+
+#[tokio::test]
+async fn each_selector_takes_back_the_deletion_of_a_namespace_and_no_other_write() {
+    for seed in seeds().take(kit::size(3, 30, 200)) {
+        let (mut accident, clusters) = Accident::among_clusters(seed).await;
+        let [own, _] = clusters;
+        let mistake = (APPLY, Action::Delete);
+        accident.cluster_bystanders(clusters, mistake, 6).await;
+
+        let namespace = format!("{own}/namespaces/shop");
+        let marked = stored(&accident.cells, &namespace).replace(r#""uid""#, r#""deletionTimestamp":"then","uid""#);
+        accident.store.client.put(namespace.as_str(), marked, None).await.unwrap();
+        accident.revision += 1;
+        let began = accident.revision;
+        for key in accident.keys(&format!("{own}/configmaps/shop/")).into_iter().chain([namespace]) {
+            accident.write(Actor::Mistake, "", Action::Delete, &[key]).await;
+            let action = accident.pick(&[Action::Create, Action::Edit, Action::Delete]);
+            accident.act(Actor::Colleague, APPLY, action, &format!("{own}/configmaps/blog/")).await;
+        }
+
+        let printed = accident.commands(("ann", format!("-n shop --etcd-prefix {own}"))).await;
+        let typed = |words: String| vec![format!("{words} --etcd-prefix {own}")];
+        let selectors =
+            [printed, typed("ns/shop".to_owned()), typed(format!("--deleted --since {} -n shop", began - 1))];
+        accident.judge(&selectors[seed as usize % 3]).await;
     }
 }

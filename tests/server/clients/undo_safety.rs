@@ -9,6 +9,7 @@ use kit::support::server::Server;
 
 use super::connected;
 use super::history::{controlled_by, object, stored, write, write_all};
+use super::last_change::follow_advice;
 
 const TERMINATING: &str = r#","deletionTimestamp":"then""#;
 
@@ -98,25 +99,28 @@ async fn the_writes_of_a_deletion_are_skipped_and_an_edit_is_kept() {
     let record = |state: &str| object(RECORD, &format!(r#","labels":{{"status":"{state}"}}"#), "");
     let conf = |label: &str| object("configmaps/a/conf", &format!(r#","labels":{{"a":"{label}"}}"#), "");
     let changes =
-        [record("pending"), conf("first"), record("deployed"), conf("second"), record("leaving"), conf("edited")];
+        [record("pending"), conf("first"), record("deployed"), conf("second"), record("uninstalling"), conf("edited")];
     write_all(&mut client, &changes).await;
     write(&mut client, &["/registry/configmaps/", "/registry/secrets/"]).await;
 
-    let said =
-        ["web.v1 (skips 1 write of its deletion)", "of revision 4; if they were edits, undo this key with --to 6"];
-    check(&server, "--deleted --since 1", 0, &said);
+    check(&server, "--deleted --since 1", 0, &[]);
     assert!(text(&mut client, RECORD).await.contains("deployed"));
     assert!(text(&mut client, "configmaps/a/conf").await.contains("edited"));
 }
 
 #[tokio::test]
-async fn no_write_is_skipped_before_the_period_or_before_the_deletion_of_the_namespace() {
+async fn the_plan_names_the_opaque_writes_that_it_skips_and_skips_none_before_the_deletion_of_the_namespace() {
     let (server, mut client) = connected().await;
     let secret = |namespace: &str, content| encrypted(&format!("secrets/{namespace}/db"), "one", content);
     let edited = write_all(&mut client, &[secret("a", "first"), secret("a", "last")]).await;
     write(&mut client, &["/registry/"]).await;
-    check(&server, "--deleted --since 1 --dry-run --force", 0, &["(skips 1 write"]);
-    check(&server, &format!("--deleted --since {edited}"), 0, &[]);
+    check(
+        &server,
+        "--deleted --since 1 --dry-run --force",
+        0,
+        &["as of revision 2; if they were edits, undo this key with --to 3"],
+    );
+    check(&server, &format!("-n a --to {edited}"), 0, &[]);
     assert!(text(&mut client, "secrets/a/db").await.ends_with("last"));
 
     let namespace = |content| encrypted("namespaces/b", "one", content);
@@ -126,7 +130,7 @@ async fn no_write_is_skipped_before_the_period_or_before_the_deletion_of_the_nam
         &[&before[..], &[deleted("secrets/b"), namespace("emptied"), deleted("namespaces")]].concat(),
     )
     .await;
-    check(&server, "--deleted --since 1 -n b", 0, &["namespaces/b (skips 2 writes"]);
+    check(&server, "--deleted --since 1 -n b", 0, &["warning: namespaces/b: the writes of the"]);
     assert!(text(&mut client, "namespaces/b").await.ends_with("active"));
     assert!(text(&mut client, "secrets/b/db").await.ends_with("last"));
 }
@@ -192,9 +196,11 @@ async fn an_opaque_object_that_may_be_a_dependent_or_routine_is_named() {
     ];
     write_all(&mut client, &before).await;
 
-    let said = ["withheld  secrets/a/password: it cannot be read", "withheld  configmaps/a/odd: it cannot be read"];
-    check(&server, "-n a sts/db --deleted --since 1 --dry-run", 1, &said);
-    check(&server, "-n a sts/db --deleted --since 1 --force", 0, &["wrote 3 keys"]);
+    let said =
+        ["warning: secrets/a/password: it cannot be read", "warning: configmaps/a/odd: it cannot", "wrote 1 key"];
+    let plan = check(&server, "-n a sts/db --deleted --since 1 --force", 0, &said);
+    follow_advice(&server, &plan.replace("6..6 ", "6..6 /registry/"));
+    assert!(text(&mut client, "secrets/a/password").await.ends_with('x'));
     check(&server, "-n b --deleted --since 1", 1, &["withheld 1 key: pods/b/web: it cannot be read"]);
     check(&server, "-n b pod/web --deleted --since 1", 0, &["wrote 1 key"]);
 }
@@ -229,8 +235,12 @@ async fn an_opaque_secret_that_was_made_anew_is_told_from_a_restored_one() {
     write_all(&mut client, &[encrypted("secrets/a/anew", "one", "second")]).await;
 
     for flags in ["--deleted --since 1".to_owned(), format!("--to {to}")] {
-        let plan =
-            check(&server, &format!("-n a --dry-run {flags}"), 1, &["secrets/a/anew: it was deleted and made anew"]);
+        let plan = check(
+            &server,
+            &format!("-n a --dry-run {flags}"),
+            0,
+            &["spared    secrets/a/anew: a later write created it anew"],
+        );
         assert!(!plan.contains("secrets/a/back"), "{plan}");
     }
 }
@@ -342,8 +352,10 @@ async fn a_config_map_that_was_made_anew_is_named_if_its_data_differ() {
     write(&mut client, &["/registry/"]).await;
     write_all(&mut client, &[conf("same", r#""uid":"2"#, "x"), conf("other", r#""uid":"2"#, "y")]).await;
 
-    for flags in ["--deleted --since 1".to_owned(), format!("--to {to}")] {
-        let plan = check(&server, &format!("-n a {flags}"), 1, &["configmaps/a/other: it was deleted and made anew"]);
+    // A moment selects no key that exists.
+    for (flags, code) in [("--deleted --since 1 --force".to_owned(), 0), (format!("--to {to}"), 1)] {
+        let plan =
+            check(&server, &format!("-n a {flags}"), code, &["spared    configmaps/a/other: a later write created"]);
         assert!(!plan.contains("a/same"), "{plan}");
     }
 }

@@ -35,7 +35,9 @@ async fn only_its_own_flag_writes_a_key_that_has_or_had_a_lease() {
         let lease = client.lease_grant(600, None).await.unwrap().id();
         client.put("/db/leader", holder, Some(PutOptions::new().with_lease(lease))).await.unwrap();
     }
-    for words in ["3..3", "2..3", "2..2", "/db/leader", "3..3 /db/leader --force", "--prefix /db/ --to 2 --changed"] {
+    for words in
+        ["3..3", "2..3", "2..2 --force", "/db/leader", "3..3 /db/leader --force", "--prefix /db/ --to 2 --changed"]
+    {
         check(&server, words, 1, &["withheld 1 key: /db/leader: it has a lease"]);
     }
     check(&server, "3..3 --leased --dry-run", 0, &["pg2 -> pg1"]);

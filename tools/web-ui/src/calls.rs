@@ -9,15 +9,16 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
 use tools_history_client::when::When;
-use tools_history_client::{ApiClient, ClientError, KeySelection, KubeRegistry, pb};
+use tools_history_client::{ApiClient, ClientError, KeySelection, KubeRegistry, RevisionSet, pb};
 
-use super::bulk_restore::{ChangesUndo, NamespaceRestore};
 use super::json_forms::KeyId;
 use super::registry::{ClusterView, SEARCH_INTERVAL};
+use super::undo::{ChangesUndo, NamespaceRestore, UndoCall};
 use super::user::{KeyScope, UiUser};
 use super::values::{SecretView, VersionStyle};
 use super::work::WorkPermit;
-use super::{UiServer, activity, changes, feed, key_restore, listings, overview, values};
+use super::write_rights::WriteRights;
+use super::{UiServer, activity, changes, feed, listings, overview, values};
 
 /// Revision 0 is the newest. The values of Secrets are sent only with `reveal`.
 #[derive(Deserialize)]
@@ -132,6 +133,16 @@ impl CallContext<'_> {
         Ok((ui_user.readable_parts(selection), self.scan_permit().await?))
     }
 
+    fn write_rights(&self) -> Result<WriteRights, Status> {
+        WriteRights::of(&self.server.node, &self.credentials)
+    }
+
+    async fn into_undo(self, shown: Option<i64>, cluster: Option<String>) -> Result<UndoCall, Status> {
+        let rights = self.write_rights()?;
+        let permit = self.permit().await?;
+        Ok(UndoCall { client: self.client, permit, rights, secrets: SecretView::Veiled, shown, cluster })
+    }
+
     /// Without a valid login there are none, and the gate refuses the call.
     async fn clusters(&self, call: &UiCall) -> ClusterView {
         let Ok(ui_user) = UiUser::find(&self.server.node, &self.credentials) else { return ClusterView::default() };
@@ -202,11 +213,13 @@ impl UiCall {
             UiCall::Changes { scope, limit, per_key } => {
                 let selection = clusters.select_chosen(scope);
                 let (parts, permit) = context.begin_scan(selection.clone()).await?;
-                changes::latest(context.client, permit, selection, parts, limit, per_key).await
+                let rights = context.write_rights()?;
+                changes::latest(context.client, permit, rights, selection, parts, limit, per_key).await
             }
             UiCall::Value { key, revision, reveal } => {
-                values::value(client, context.permit().await?, reveal, clusters.select(KeyScope::Key(key)), revision)
-                    .await
+                let may_write = context.write_rights()?.allow(&key.0);
+                let selection = clusters.select(KeyScope::Key(key));
+                values::value(client, context.permit().await?, reveal, selection, revision, may_write).await
             }
             UiCall::Export { key, revision, reveal } => {
                 values::export(client, context.permit().await?, reveal, key.0, revision).await
@@ -216,25 +229,20 @@ impl UiCall {
                 values::versions(client, context.permit().await?, style, key.0, upto).await
             }
             UiCall::Restore { key, revision, reveal, shown } => {
-                let permit = context.permit().await?;
-                key_restore::restore(
-                    context.client,
-                    permit,
-                    reveal,
-                    clusters.select(KeyScope::Key(key)),
-                    revision,
-                    shown,
-                )
-                .await
+                let changed = revision.clamp(0, i64::MAX - 1) + 1;
+                let call = UndoCall { secrets: reveal, ..context.into_undo(shown, None).await? };
+                call.of_revisions(vec![clusters.select(KeyScope::Key(key))], RevisionSet::span(changed, changed)).await
             }
-            UiCall::RestoreNamespace(restore) => {
-                let permit = context.permit().await?;
-                restore.answer(context.client, permit, &clusters).await
+            UiCall::RestoreNamespace(NamespaceRestore { name, revision, changed, shown }) => {
+                let call = context.into_undo(shown, clusters.label(&registry)).await?;
+                call.of_namespace(clusters.select(KeyScope::Namespace(name)), revision, changed).await
             }
             UiCall::UndoChanges(undo) => {
                 let clusters = undo.within(clusters);
-                let (parts, permit) = context.begin_scan(clusters.select_chosen(undo.scope.clone())).await?;
-                undo.answer(context.client, permit, &clusters, parts).await
+                let revisions = undo.revisions.parse::<RevisionSet>().map_err(|error| error.to_string())?;
+                let parts = context.admit().await?.1.readable_parts(clusters.select_chosen(undo.scope));
+                let cluster = clusters.chosen.as_ref().and_then(|cluster| clusters.label(cluster));
+                context.into_undo(undo.shown, cluster).await?.of_revisions(parts, revisions).await
             }
             UiCall::Registry {} => {
                 context.admit().await?;

@@ -1,14 +1,14 @@
 //! The latest changes of people and their tools, as `sternpost history` lists them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use objects::escaped_line;
 use rpc_net::memory::MemoryAccount;
 use serde_json::{Value, json};
 use tools_history_client::{
-    ApiClient, BatchEntry, ChangeList, ChangeStory, ClientError, KeyParts, KeySelection, KubeRegistry, NearbyChanges,
-    is_undone, one_key, pb,
+    ApiClient, BatchEntry, ChangeFate, ChangeList, ChangeStory, ClientError, KeyParts, KeySelection, KubeRegistry,
+    NearbyChanges, one_key, pb,
 };
 
 use super::json_forms::moment;
@@ -16,9 +16,10 @@ use super::listings::NAME_COPIES;
 use super::restore_outcome::shortened;
 use super::values::{BRIEF_BYTES_MAX, brief_fields, legible_story, shows_secret};
 use super::work::WorkPermit;
+use super::write_rights::WriteRights;
 
 /// The rows of a list, of one batch, and of a steady writer's.
-pub(super) const ROWS_MAX: usize = 200;
+const ROWS_MAX: usize = 200;
 const BATCH_ROWS_MAX: usize = 50;
 const STEADY_ROWS_MAX: usize = 3;
 /// A search ends after this many writes for each row that is asked for, this many listed ones, or this many bytes.
@@ -39,29 +40,24 @@ pub(super) enum RowsPerKey {
 }
 
 /// Collects the changes that `history` lists, in bounded time and memory.
-pub(super) struct ChangeSearch<'a> {
+struct ChangeSearch<'a> {
     client: &'a ApiClient,
     permit: &'a WorkPermit,
     rows: usize,
     per_key: RowsPerKey,
-    pub(super) entries: Vec<BatchEntry>,
+    entries: Vec<BatchEntry>,
     /// The oldest change that was read, if a limit has ended a read.
-    pub(super) cut: Option<pb::Moment>,
+    cut: Option<pb::Moment>,
     reserved: Vec<MemoryAccount>,
 }
 
 impl<'a> ChangeSearch<'a> {
-    pub(super) fn new(client: &'a ApiClient, permit: &'a WorkPermit, rows: usize, per_key: RowsPerKey) -> Self {
+    fn new(client: &'a ApiClient, permit: &'a WorkPermit, rows: usize, per_key: RowsPerKey) -> Self {
         ChangeSearch { client, permit, rows, per_key, entries: Vec::new(), cut: None, reserved: Vec::new() }
     }
 
-    /// Adds the newest `wanted` changes of a request, in the order of their writes.
-    pub(super) async fn read(
-        &mut self,
-        part: &KeySelection,
-        request: pb::VersionsRequest,
-        wanted: impl Fn(&pb::Change) -> bool,
-    ) -> Result<(), ClientError> {
+    /// Adds the newest changes of a request, in the order of their writes.
+    async fn read(&mut self, part: &KeySelection, request: pb::VersionsRequest) -> Result<(), ClientError> {
         let writes_max = self.rows * WRITES_PER_ROW;
         let entries_max =
             self.entries.len() + self.rows * if self.per_key == RowsPerKey::All { CHANGES_PER_ROW } else { 1 };
@@ -89,7 +85,7 @@ impl<'a> ChangeSearch<'a> {
             bytes += prost::Message::encoded_len(&change);
             let is_listed =
                 self.per_key == RowsPerKey::Newest && self.entries.iter().any(|entry| entry.key == change.key);
-            if is_listed || !wanted(&change) || !part.has(&change.key) || part.is_ephemeral(&change.key) {
+            if is_listed || !part.has(&change.key) || part.is_ephemeral(&change.key) {
                 continue;
             }
 
@@ -137,9 +133,11 @@ impl<'a> ChangeSearch<'a> {
         }))
     }
 
-    async fn are_undone(&self, entries: &[BatchEntry]) -> Result<bool, ClientError> {
+    /// A batch counts as undone if others have replaced the rest of it.
+    async fn fate(&self, entries: &[BatchEntry]) -> Result<ChangeFate, ClientError> {
         let mut by_key = BTreeMap::<_, Vec<&BatchEntry>>::new();
         entries.iter().for_each(|entry| by_key.entry(&entry.key).or_default().push(entry));
+        let mut fate = ChangeFate::Idle;
         for (key, entries) in by_key {
             let living = self.client.get(key.clone(), 0).await?;
             let mut changes = Vec::new();
@@ -148,15 +146,18 @@ impl<'a> ChangeSearch<'a> {
             }
 
             let versions = changes.iter().flat_map(|change| change.before.iter().chain(&change.after)).chain(&living);
-            let Some(bytes) = versions.map(|version| self.permit.memory_for(&version.value)).sum::<Option<usize>>()
-            else {
-                return Ok(false);
+            let bytes = versions.map(|version| self.permit.memory_for(&version.value)).sum::<Option<usize>>();
+            let Some(Ok(_reserved)) = bytes.map(|bytes| self.permit.reserve(bytes)) else {
+                return Ok(ChangeFate::InForce);
             };
-            if !self.permit.reserve(bytes).is_ok_and(|_reserved| is_undone(&changes, living)) {
-                return Ok(false);
+            match ChangeFate::of(&changes, living) {
+                ChangeFate::InForce => return Ok(ChangeFate::InForce),
+                ChangeFate::Undone => fate = ChangeFate::Undone,
+                ChangeFate::Replaced if fate == ChangeFate::Idle => fate = ChangeFate::Replaced,
+                ChangeFate::Replaced | ChangeFate::Idle => {}
             }
         }
-        Ok(true)
+        Ok(fate)
     }
 }
 
@@ -168,6 +169,7 @@ pub(super) fn namespace_of(registry: &KubeRegistry, key: &[u8]) -> Option<String
 pub(super) async fn latest(
     client: ApiClient,
     permit: WorkPermit,
+    rights: WriteRights,
     selection: KeySelection,
     parts: Vec<KeySelection>,
     limit: usize,
@@ -185,20 +187,25 @@ pub(super) async fn latest(
             let [from, now] = [extent.floor, extent.now].map(|moment| moment.unwrap_or_default().revision);
             let request = pb::VersionsRequest { from, in_order: part.is_whole_store(), ..Default::default() };
             floor = from.max(floor);
-            search.read(part, request, |_| true).await?;
+            search.read(part, request).await?;
 
             let mut nearby = NearbyChanges::new(&client, part, &search.entries, from, now);
             while let Some(change) = nearby.next().await? {
                 search.add(change, part).await?;
             }
         }
-        listing(&search, &selection, floor).await
+        listing(&search, &rights, &selection, floor).await
     };
     permit.run_waiting(search).await?
 }
 
 /// The changes up to the revision `floor` have no undo.
-async fn listing(search: &ChangeSearch<'_>, selection: &KeySelection, floor: i64) -> Result<Value, ClientError> {
+async fn listing(
+    search: &ChangeSearch<'_>,
+    rights: &WriteRights,
+    selection: &KeySelection,
+    floor: i64,
+) -> Result<Value, ClientError> {
     let mut list = ChangeList::new(selection, floor, usize::MAX);
     if let Some(cut) = search.cut {
         list.cut_at(cut);
@@ -222,13 +229,20 @@ async fn listing(search: &ChangeSearch<'_>, selection: &KeySelection, floor: i64
         room = room.saturating_sub(rows.len());
 
         let is_checked = search.per_key == RowsPerKey::All && batch.count <= CHECKED_CHANGES_MAX;
-        let is_undone = is_checked && batch.revisions().is_some() && search.are_undone(&batch.entries).await?;
+        let is_whole = batch.revisions().is_some();
+        let fate = if is_checked && is_whole { search.fate(&batch.entries).await? } else { ChangeFate::InForce };
+        let command = if is_whole { batch.command(selection, "") } else { batch.command_of_cut(selection) };
+        let not_kept = batch.entries.iter().filter(|entry| entry.lacks_value).map(|entry| &entry.key);
+        let not_kept = BTreeSet::from_iter(not_kept).into_iter().take(BATCH_ROWS_MAX);
         batches.push(json!({
             "verb": main.verb(), "name": shortened(&KeyParts::object_name(registry, &main.key)),
             "namespace": namespace_of(registry, &main.key), "otherKeys": batch.key_count() - 1, "count": batch.count,
             "tool": shortened(batch.tool()), "changes": rows, "folded": batch.folded,
-            "cluster": batch.cluster.as_ref().map(KubeRegistry::prefix), "command": batch.command(selection, ""),
-            "revisions": batch.revisions().map(ToString::to_string), "isWider": batch.is_wider, "isUndone": is_undone,
+            "cluster": batch.cluster.as_ref().map(KubeRegistry::prefix), "command": command,
+            "revisions": batch.revisions().map(ToString::to_string), "isWider": batch.is_wider, "isUndone": fate == ChangeFate::Undone,
+            "isIdle": fate == ChangeFate::Idle, "mayWrite": batch.entries.iter().all(|entry| rights.allow(&entry.key)),
+            "folder": batch.own_folder(selection).map(|folder| BASE64_STANDARD.encode(folder)),
+            "notKept": Vec::from_iter(not_kept.map(|key| shortened(&KeyParts::object_name(registry, key)))),
             "onlyCreates": batch.entries.iter().all(|entry| entry.verb() == "created"),
         }));
     }

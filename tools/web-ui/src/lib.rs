@@ -15,21 +15,21 @@
 
 mod activity;
 mod assets;
-mod bulk_restore;
 mod calls;
 mod changes;
 mod feed;
 mod json_forms;
-mod key_restore;
 mod listings;
 mod overview;
 mod registry;
 mod restore_outcome;
 mod secret_text;
 mod trends;
+mod undo;
 mod user;
 mod values;
 mod work;
+mod write_rights;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -165,7 +165,22 @@ async fn read_call(body: Body, memory: &MemoryAccount) -> Result<calls::UiCall, 
 
 fn refused(error: impl Into<ClientError>) -> Refusal {
     let error = error.into();
-    (code_of(&error), error.to_string())
+    (code_of(&error), plain_words(&error))
+}
+
+/// An error for people who do not know etcd's messages.
+fn plain_words(error: &ClientError) -> String {
+    let ClientError::Refused(refusal) = error else { return error.to_string() };
+    if status::denies_permission(refusal) {
+        "Your roles do not allow this".to_owned()
+    } else if status::is_no_space(refusal) {
+        "The store is full. Delete keys and compact it, or raise its quota".to_owned()
+    } else if status::is_leaderless(refusal) || (status::is_passing(refusal) && status::leaves_outcome_open(refusal)) {
+        "The cluster does not answer in time. It may have lost its quorum: more than half of its members must run"
+            .to_owned()
+    } else {
+        error.to_string().trim_start_matches("etcdserver: ").to_owned()
+    }
 }
 
 /// Another site can send neither this origin nor this type.

@@ -1,14 +1,17 @@
 //! Checks a written restore as `sternpost undo` does, and names the keys for which it falls short.
 
 use serde_json::{Value, json};
-use tools_history_client::{ApiClient, ClientError, KeySelection, Relapse, SuggestedRetry, UndoCheck, UndoPlan};
+use tools_history_client::{
+    ApiClient, ClientError, Explanation, KeySelection, Relapse, SuggestedRetry, UndoCheck, UndoPlan,
+};
 
+use super::plain_words;
 use super::work::WorkPermit;
 
 /// An answer has this many lines of each kind, and counts the others.
 pub(super) const LINES_MAX: usize = 500;
 /// A longer line is cut.
-const LINE_LETTERS_MAX: usize = 500;
+pub(super) const LINE_LETTERS_MAX: usize = 500;
 
 /// The answer to a restore that was written up to `revision`. It comes after the watch of the objects.
 pub(super) async fn outcome(
@@ -22,42 +25,49 @@ pub(super) async fn outcome(
         let relapses = match UndoCheck::of(&plan, &selection) {
             Some(check) => match check.rewrite(&client, |_, _| ()).await {
                 Ok(()) => check.watch(&client).await,
-                Err(error) => Err(plan.with_restart_advice(&selection, error.to_string()).into()),
+                Err(error) => Err(plan.with_restart_advice(&selection, plain_words(&error)).into()),
             },
             None => Ok(Vec::new()),
         };
-        let relapses = match relapses {
-            Ok(relapses) if relapses.is_empty() => Vec::new(),
+        let mut failures = shortfalls(&plan);
+        let mut next_steps = Vec::new();
+        match relapses {
+            Ok(relapses) if relapses.is_empty() => {}
             Ok(relapses) => {
-                let lines = capped(relapses.iter().map(|relapse| format!("not held: {relapse}")));
-                let advice = format!("{}, then run:", Relapse::remedy(&relapses));
-                [lines, vec![advice], commands(&selection, &plan.retries(&selection, &relapses))].concat()
+                failures.extend(capped(relapses.iter().map(|relapse| format!("The undo did not hold for {relapse}"))));
+                let opening = format!("To try again, {}, then run:", Relapse::remedy(&relapses));
+                next_steps.push((opening, commands(&plan.retries(&selection, &relapses))));
             }
-            Err(error) => vec![format!("the keys are written, but not checked: {error}")],
-        };
-
-        let steps = plan
-            .steps_after_stop(&selection)
-            .map(|(opening, rest)| [vec![opening.to_owned()], commands(&selection, &rest)].concat());
-        let failures = [relapses, shortfalls(&plan), steps.unwrap_or_default()].concat();
-        json!({"written": revision, "keys": plan.key_count(), "lost": plan.lost.len(), "failures": failures})
+            Err(error) => failures.push(format!("The keys are written, but not checked: {}", plain_words(&error))),
+        }
+        if let Some((opening, rest)) = plan.steps_after_stop(&selection) {
+            failures.push("A running deletion was stopped, so objects may still vanish".to_owned());
+            next_steps.push((opening.to_owned(), commands(&rest)));
+        }
+        json!({
+            "written": revision, "keys": plan.key_count(), "spared": plan.spared_keys().count(), "failures": failures,
+            "nextSteps": next_steps, "further": commands(&plan.further),
+        })
     };
     Ok(permit.run_waiting(checking).await?)
 }
 
 /// The keys of the request that a plan does not write.
 pub(super) fn shortfalls(plan: &UndoPlan) -> Vec<String> {
-    let lost = plan.lost.iter().map(|(key, why)| format!("cannot restore {}", why.line(key)));
-    capped(lost.chain(plan.withheld_keys().map(|line| format!("withheld {line}"))))
+    let lost = plan.lost_keys().map(|it| format!("Cannot restore {}: {}", it.key, it.cause));
+    capped(lost.chain(plan.withheld_keys().map(|it| format!("Withheld {}: {}", it.key, it.cause))))
 }
 
-/// Each in backticks, which the web UI shows as code.
-pub(super) fn commands(selection: &KeySelection, retries: &[SuggestedRetry]) -> Vec<String> {
-    let flags = selection.cluster_flag(Some(selection.kube_registry()));
-    capped(retries.iter().map(|retry| format!("`{}`", retry.command_line_with(&flags))))
+/// Without the advice, which is about flags.
+pub(super) fn explained(keys: impl Iterator<Item = Explanation>) -> Vec<String> {
+    capped(keys.map(|it| format!("{}: {}", it.key, it.cause)))
 }
 
-fn capped(mut lines: impl Iterator<Item = String>) -> Vec<String> {
+pub(super) fn commands(retries: &[SuggestedRetry]) -> Vec<String> {
+    retries.iter().take(LINES_MAX).map(|retry| retry.command_line_with("")).collect()
+}
+
+pub(super) fn capped(mut lines: impl Iterator<Item = String>) -> Vec<String> {
     let mut shown: Vec<String> = lines.by_ref().take(LINES_MAX).map(|line| shortened(&line)).collect();
     let more = lines.count();
 

@@ -10,7 +10,7 @@ use tools_history_client::{
 };
 
 use super::json_forms::moment;
-use super::restore_outcome::shortened;
+use super::restore_outcome::{LINE_LETTERS_MAX, shortened};
 use super::secret_text;
 use super::work::WorkPermit;
 
@@ -26,6 +26,8 @@ const LINES_MAX: usize = 20_000;
 const BRIEF_FIELDS_MAX: usize = 8;
 const BRIEF_LINES_MAX: usize = 12;
 pub(super) const BRIEF_BYTES_MAX: usize = 8 << 10;
+/// The letters that a long line keeps before its difference.
+const CONTEXT_LETTERS: usize = 60;
 
 /// Whether an answer has the values of Secrets.
 #[derive(Clone, Copy, PartialEq, serde::Deserialize)]
@@ -79,7 +81,8 @@ pub(super) fn brief_fields(fields: &[FieldChange], redacted: bool) -> Value {
     let mut shown = Vec::new();
     for field in fields.iter().take(BRIEF_FIELDS_MAX) {
         let all = if redacted { Vec::new() } else { lines(field) };
-        let mut lines: Vec<String> = all.iter().take(BRIEF_LINES_MAX).map(|line| shortened(line)).collect();
+        let first_lines = all.iter().take(BRIEF_LINES_MAX);
+        let mut lines: Vec<String> = first_lines.map(|line| shortened(&from_difference(line, &all))).collect();
         if all.len() > lines.len() {
             lines.push(" …".to_owned());
         }
@@ -94,12 +97,26 @@ pub(super) fn brief_fields(fields: &[FieldChange], redacted: bool) -> Value {
     json!({"more": fields.len() - shown.len(), "fields": shown})
 }
 
+/// A long line of a diff, from shortly before the place where it leaves the most similar line of the other side.
+fn from_difference(line: &str, diff: &[String]) -> String {
+    let Some((sign @ ("+" | "-"), text)) = line.split_at_checked(1) else { return line.to_owned() };
+    let others =
+        diff.iter().take(BRIEF_LINES_MAX).filter_map(|other| other.strip_prefix(if sign == "+" { '-' } else { '+' }));
+    let shared =
+        others.map(|other| text.chars().zip(other.chars()).take_while(|(own, other)| own == other).count()).max();
+    match shared.filter(|shared| *shared > LINE_LETTERS_MAX / 2 && text.chars().count() >= LINE_LETTERS_MAX) {
+        Some(shared) => format!("{sign}…{}", String::from_iter(text.chars().skip(shared - CONTEXT_LETTERS))),
+        None => line.to_owned(),
+    }
+}
+
 pub(super) async fn value(
     client: &ApiClient,
     permit: WorkPermit,
     secrets: SecretView,
     selection: KeySelection,
     revision: i64,
+    may_write: bool,
 ) -> Result<Value, ClientError> {
     let key = selection.keys.key.clone();
     let gaps =
@@ -117,7 +134,7 @@ pub(super) async fn value(
     }
     Ok(json!({
         "path": escaped_line(&key), "object": object_name(selection.kube_registry(), &key), "veiled": shown.is_veiled,
-        "notes": selection.gap_notes(&gaps, 0), "revision": revision,
+        "notes": selection.gap_notes(&gaps, 0), "revision": revision, "mayWrite": may_write,
         "facts": facts, "text": shown.text, "syntax": shown.syntax, "managers": shown.managers,
     }))
 }
@@ -279,8 +296,6 @@ fn version(change: pb::Change, style: VersionStyle) -> Option<(usize, Value)> {
     let story = legible_story(change);
     let redacted = style.secrets == SecretView::Veiled && shows_secret(&story);
     let is_undoable = story.change.before.is_some() && (story.change.after.is_none() || story.is_edit());
-    let mark = story.changes.fields.iter().find(|field| field.path == "metadata.deletionTimestamp");
-    let is_terminating = mark.map(|mark| mark.new.is_some());
     let mut story = if style.skips_status { story.without_status()? } else { story };
     if !redacted && story.value.as_ref().is_some_and(secret_text::has_base64) {
         secret_text::decode_fields(&mut story.changes.fields);
@@ -288,7 +303,7 @@ fn version(change: pb::Change, style: VersionStyle) -> Option<(usize, Value)> {
     let fields = fields(&story.changes.fields, redacted);
     let version = json!({
         "at": moment(story.change.moment), "verb": story.verb, "headline": story.headline(), "fields": fields,
-        "undoable": is_undoable, "terminating": is_terminating,
+        "undoable": is_undoable,
     });
     Some((version.to_string().len(), version))
 }

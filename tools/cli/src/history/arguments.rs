@@ -63,6 +63,8 @@ pub(super) struct KeyChoice<'a> {
     pub(super) all_namespaces: bool,
     /// The command can work on all objects of a type.
     pub(super) takes_type: bool,
+    /// The keys or objects behind the first.
+    pub(super) more: &'a [String],
     /// See `TypedName`.
     pub(super) may_have_vanished: bool,
 }
@@ -92,6 +94,10 @@ impl ManyKeys {
         }
     }
 
+    pub(super) fn first_word(&self) -> &str {
+        self.key.as_deref().unwrap_or_default()
+    }
+
     pub(super) fn choice(&self) -> Result<KeyChoice<'_>, CommandError> {
         let keys = KeyChoice {
             key: self.key.as_deref(),
@@ -100,6 +106,7 @@ impl ManyKeys {
             prefix: None,
             all_namespaces: self.all_namespaces,
             takes_type: true,
+            more: &[],
             may_have_vanished: false,
         };
         keys.with_prefix(self.prefix.as_ref())
@@ -112,6 +119,11 @@ impl<'a> KeyChoice<'a> {
             Some(prefix) => KeyChoice { key: None, prefix: Some(prefix), ..self },
             None => self,
         })
+    }
+
+    /// True if nothing narrows the keys.
+    pub(super) fn is_absent(self) -> bool {
+        !self.needs_cluster() && self.prefix.is_none()
     }
 
     /// True if the words mean objects, which needs one cluster.

@@ -74,7 +74,10 @@ fn names(group: &DeletedGroup) -> String {
         (group.lost, "whose value is lost"),
     ];
     let remarks = remarks.into_iter().filter(|(count, _)| *count > 0);
-    let remarks: Vec<_> = remarks.map(|(count, what)| format!("{count} {what}")).collect();
+    let mut remarks: Vec<_> = remarks.map(|(count, what)| format!("{count} {what}")).collect();
+    if !group.not_kept.is_empty() {
+        remarks.push(format!("value not kept: {}", group.not_kept.join(", ")));
+    }
     let more = if group.has_more_names { ", ..." } else { "" };
     let remarks = if remarks.is_empty() { String::new() } else { format!(" ({})", remarks.join(", ")) };
     format!("{}{more}{remarks}", group.names.join(", "))

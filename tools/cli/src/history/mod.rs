@@ -193,11 +193,16 @@ impl<'a> HistoryRequest<'a> {
     }
 
     fn need(&self, registry: &KubeRegistry) -> PastNeed {
+        let is_one_choice = self.keys.more.is_empty();
         PastNeed {
-            key: self.keys.key.map(str::to_owned),
+            key: if is_one_choice { self.keys.key.map(str::to_owned) } else { None },
             prefix: self.keys.prefix.map(str::to_owned),
             // The batches of a namespace are told from those of the others.
-            namespace: if self.view.hides_controllers { None } else { self.keys.namespace.map(str::to_owned) },
+            namespace: if self.view.hides_controllers || !is_one_choice {
+                None
+            } else {
+                self.keys.namespace.map(str::to_owned)
+            },
             etcd_prefix: registry.prefix().trim_end_matches('/').to_owned(),
             since: self.since,
             moments: self.moments.clone(),
@@ -241,7 +246,7 @@ impl HistoryRun<'_> {
     ) -> Result<(pb::Moment, pb::ResolveResponse), CommandError> {
         match self.ask_for(when, at_least_floor).await {
             Ok(resolved) => Ok((resolved.asked.unwrap_or_default(), resolved)),
-            Err(refusal) => Err(self.explain_moment(flag, when, refusal).await),
+            Err(refusal) => Err(self.explain_moment(&format!("--{flag}"), when, refusal).await),
         }
     }
 
@@ -270,18 +275,18 @@ impl HistoryRun<'_> {
         Ok(())
     }
 
-    /// Names the flag and the nearest revision if the refused moment lies outside the kept history.
-    async fn explain_moment(&self, flag: &str, when: When, refusal: Status) -> CommandError {
+    /// Names `what` and the nearest revision if the refused moment lies outside the kept history.
+    async fn explain_moment(&self, what: &str, when: When, refusal: Status) -> CommandError {
         if status::oldest_retained_in(&refusal).is_some() {
             let has_backup = self.question.reads_backup();
             let advice = if has_backup { "" } else { "; --backup URL reads earlier moments from a backup" };
-            return format!("--{flag} is too early: {}{advice}", ClientError::from(refusal)).into();
+            return format!("{what} is too early: {}{advice}", ClientError::from(refusal)).into();
         }
         if let When::Revision(asked) = when
             && status::is_future_revision(&refusal)
             && let Ok(pb::ResolveResponse { now: Some(now), .. }) = self.ask_for(When::AgoMs(0), false).await
         {
-            return format!("--{flag} {asked} is a future revision: the store is at revision {}", now.revision).into();
+            return format!("{what} {asked} is a future revision: the store is at revision {}", now.revision).into();
         }
         refusal.into()
     }

@@ -16,7 +16,8 @@ pub(super) async fn print_commands(inquiry: &HistoryRun<'_>, plan: &UndoPlan) ->
 
     plan.left_out_lines(&inquiry.selection).iter().for_each(|line| note(format_args!("left out {line}")));
     plan.withheld_keys().for_each(|line| note(format_args!("withheld {line}")));
-    plan.lost.iter().for_each(|(key, why)| note(format_args!("lost {}", why.line(key))));
+    plan.spared_keys().for_each(|line| note(format_args!("spared {line}")));
+    plan.lost_keys().for_each(|line| note(format_args!("lost {line}")));
     plan.warnings.iter().for_each(|(key, text)| note(format_args!("warning: {}: {text}", escaped_line(key))));
     plan.notes.iter().for_each(|text| note(format_args!("warning: {text}")));
     if plan.actions.iter().any(|action| action.replaces_object()) {

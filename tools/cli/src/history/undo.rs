@@ -1,17 +1,17 @@
 //! `sternpost undo`: prints a plan, asks, and writes it.
 
+use std::fmt::Display;
 use std::io::{Write, stderr};
 
 use clap::{ArgGroup, Args};
 use objects::escaped_line;
 use tools_history_client::when::{self, When};
 use tools_history_client::{
-    ClientError, Dependents, HistoryExtent, LastChangeKind, LeasedKeys, Relapse, SuggestedRetry, UndoCheck, UndoKind,
-    UndoPlan, UndoScope, pb,
+    ClientError, LastChangeKind, LeasedKeys, Relapse, SuggestedRetry, UndoCheck, UndoKind, UndoPlan, UndoScope,
 };
 
-use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
-use super::undo_request::{SEVERAL_KEYS, Undoable};
+use super::arguments::{KEY_CHOICES, KeyChoice, ManyKeys, ServerFlags, after_help};
+use super::undo_request::{SEVERAL_KEYS, UndoRequest, Undoable};
 use super::{ChangeView, HistoryRequest, HistoryRun, patch};
 use crate::arguments::{Format, WithSources, formats, unambiguous_moment};
 use crate::backup::past::PastFlags;
@@ -20,28 +20,25 @@ use crate::error::{CommandError, note};
 use crate::interruption::CaughtSignals;
 use crate::progress::ProgressLine;
 
-const HELP: &str = "`undo KEY` reverses the last edit, creation or deletion of one key or object, or the deletion of a namespace.
-`undo FIRST..LAST [KEY]` reverses the changes that `history` lists for these revisions, both included. Commas join ranges.
-A first word of that form is never a key: a key with such a name follows its revisions.
-Only the fields of an edit go back. An object is withheld if a later write has changed one of them.
-The status of an object and the bookkeeping of controllers are no edits. A second undo of an edit reverses the first.
+const HELP: &str = "`undo FIRST..LAST [KEY...]` reverses the changes that `history` lists for these revisions, both included. Commas join ranges.
+`undo KEY` selects the last edit, creation or deletion of one key or object. A second undo of an edit reverses the first.
+--deleted --since WHEN selects the last deletion of each key since then, without owned objects and finished Jobs.
+--to WHEN restores the values of one moment instead.
 
---deleted --since WHEN restores the last value of each key that was deleted since then, owners first.
-It leaves out what was removed while its owner lived, and finished Jobs, unless named.
-A Kubernetes object returns as it was before its deletion began; the plan says when it skips a write.
---to WHEN restores the values of one moment.
-
-ns/NAME and crd/NAME include their objects, and TYPE/NAME its deleted dependents.
+Only the fields of an edit go back. A Kubernetes object returns as it was before its deletion began.
+A namespace or a CRD returns with its objects, and an owner with its dependents; for KEY and --prefix, only within those.
 If a namespace is still being deleted, the command waits for the end. If a finalizer or a volume's data forbid that, it
 stops the deletion, prints the further steps, and exits with 1.
 Events, leases and the pods of a controller are left out, unless named. A key that has or had a lease needs --leased.
 The writes are ordinary transactions. If a planned field was edited since the plan, the rest is not written.
 Afterwards the command watches the Kubernetes objects for 5 seconds, or 10 if some are encrypted.
 
-The exit code is 1 if a key is deleted again, made anew or overwritten meanwhile. It is 1 too if a value is no longer
-retained, is corrupt, cannot be judged or would harm the cluster. The other keys are restored, and each such key is named.";
+The exit code is 0 if no selected change is left. A key whose change a later write has replaced is named as spared.
+It is 1 if nothing is selected, or if a selected key is withheld, lost or not held. Each such key is named.";
 
 const STOPPED: &str = "a running deletion was stopped, so objects may still vanish, and pods may not start";
+const FURTHER: &str = "to undo the keys that may belong with these:";
+const SPARED: &str = "note: a spared key keeps its later value; `undo FIRST..LAST KEY --force` overwrites it";
 const ADMISSION: &str = "note: these writes bypass admission control; -o patch prints kubectl commands instead";
 
 #[derive(Args)]
@@ -52,6 +49,12 @@ const ADMISSION: &str = "note: these writes bypass admission control; -o patch p
 pub(crate) struct UndoArgs {
     #[command(flatten)]
     keys: ManyKeys,
+    /// Behind FIRST..LAST, further keys or objects as TYPE/NAME
+    #[arg(value_name = "MORE")]
+    more: Vec<String>,
+    /// Leave this key or TYPE/NAME as it is; repeatable
+    #[arg(long, value_name = "KEY")]
+    except: Vec<String>,
     /// Restore the last value of each deleted key; all keys, unless some are chosen
     #[arg(long, requires = "period", conflicts_with_all = ["to", "changed", "delete_new"])]
     deleted: bool,
@@ -105,13 +108,16 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
     let has_moment = args.to.or(args.since).is_some();
     let mut chosen = args.keys.clone();
     let revisions = if has_moment || args.deleted { None } else { chosen.take_revisions()? };
+    if revisions.is_none() && !args.more.is_empty() {
+        return Err(CommandError::Usage("several keys need revisions: give FIRST..LAST before them".to_owned()));
+    }
     let question = HistoryRequest {
         since: args.since.or(revisions.as_ref().map(|set| When::Revision(set.first() - 1))),
         until: args.until,
         moments: Vec::from_iter(args.to),
         is_undo: true,
         view: ChangeView { only_deletions, verbose, show_secrets, ..ChangeView::PLAIN },
-        ..HistoryRequest::new(chosen.choice()?, &args.server, Some(&args.backup))
+        ..HistoryRequest::new(KeyChoice { more: &args.more, ..chosen.choice()? }, &args.server, Some(&args.backup))
     };
 
     if question.keys.key.or(question.keys.namespace).is_none() && !has_moment && revisions.is_none() {
@@ -119,129 +125,83 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
     }
 
     question.run(async |mut inquiry| {
-        let mut implied = None;
-        let mut until = None;
-        if has_moment {
-            inquiry.include_contents();
-            until = inquiry.spare_later_deletions().await?;
-        } else if let Some(revisions) = &revisions {
-            implied = Some(inquiry.choose_revisions(revisions).await?);
-        } else {
-            let undoable = Undoable { only_deletion: args.deleted, creation: args.delete_new };
-            implied = Some(inquiry.imply_moment(undoable).await?);
+        let writes_living = args.changed || args.delete_new;
+        let mut request = match (&revisions, args.to) {
+            (Some(revisions), _) => inquiry.choose_revisions(revisions, args.keys.first_word()).await?,
+            (None, Some(to)) => inquiry.choose_moment(to, writes_living).await?,
+            _ if has_moment => inquiry.choose_deletions().await?,
+            _ => {
+                inquiry.choose_last_change(Undoable { only_deletion: args.deleted, creation: args.delete_new }).await?
+            }
+        };
+        let scope = &mut request.scope;
+        for word in &args.except {
+            scope.except.insert(inquiry.find_word(word).await?.keys.key);
         }
+        scope.changed |= args.changed;
+        scope.delete_new |= args.delete_new;
+        scope.force = args.force;
+        scope.leased = if args.leased { LeasedKeys::Write } else { LeasedKeys::Withhold };
+        inquiry.selection = scope.selection.clone();
 
-        let (kind, asked) = match (&implied, args.since) {
-            (Some(implied), _) => (implied.kind, When::Revision(implied.revision)),
-            (None, Some(since)) => (UndoKind::Deletions, since),
-            (None, None) => (UndoKind::Moment, args.to.expect("there is a moment")),
-        };
-        let (to, resolved) = match kind {
-            UndoKind::Moment => inquiry.resolve("to", asked).await?,
-            UndoKind::Deletions | UndoKind::Changes => inquiry.resolve_bounded("since", asked, true).await?,
-        };
-        let has_changes = implied.as_ref().is_some_and(|implied| implied.changes.count() > 0);
-        if kind == UndoKind::Moment || !(has_changes || inquiry.selection.is_whole_store()) {
-            inquiry.check_known(&resolved).await?;
-        }
-
-        let is_planned_in_the_past = until.is_some() && (args.changed || args.delete_new);
-        if is_planned_in_the_past && until < Some(to.revision) {
-            return Err(CommandError::Usage("--until lies before --to: give the earlier moment as --to".to_owned()));
-        }
-        // An edit that follows the chosen one must fail the guard, not join the plan.
-        let now = if let Some(implied) = &implied
-            && kind == UndoKind::Changes
-        {
-            implied.now
-        } else if let Some(until) = until
-            && is_planned_in_the_past
-        {
-            until
-        } else {
-            resolved.now.unwrap_or_default().revision
-        };
-        let mut scope = UndoScope {
-            selection: inquiry.selection.clone(),
-            kind,
-            to: to.revision,
-            now,
-            changes: implied.as_ref().map(|implied| implied.changes.clone()).unwrap_or_default(),
-            changed: kind == UndoKind::Changes || (kind == UndoKind::Moment && args.changed),
-            delete_new: kind == UndoKind::Changes || (kind == UndoKind::Moment && args.delete_new),
-            dependents: if inquiry.names_objects() || revisions.is_some() {
-                Dependents::Restore
-            } else {
-                Dependents::Warn
-            },
-            force: args.force,
-            leased: if args.leased { LeasedKeys::Write } else { LeasedKeys::Withhold },
-        };
-
-        let mut plan = make_plan(&inquiry, &scope).await?;
+        let mut plan = make_plan(&inquiry, scope).await?;
+        let is_planned_in_the_past = args.until.is_some() && writes_living;
         let may_wait = args.output == Format::Text && !args.dry_run && !args.no_wait && !is_planned_in_the_past;
         if may_wait && plan.stopping(&scope.selection).next().is_some() {
-            await_deletions(&inquiry, &scope, &plan).await?;
-            scope.now = inquiry.ask_for(When::AgoMs(0), false).await?.now.unwrap_or_default().revision;
-            plan = make_plan(&inquiry, &scope).await?;
+            await_deletions(&inquiry, scope, &plan).await?;
+            scope.now = inquiry.now().await?;
+            plan = make_plan(&inquiry, scope).await?;
         }
-        plan.warnings.extend(implied.iter().flat_map(|implied| implied.warnings.clone()));
-        let mut present = inquiry.ask_for(When::AgoMs(0), false).await?;
-        if kind == UndoKind::Deletions {
-            present = present.for_deletions();
-        }
-        let oldest_retained_note =
-            if kind == UndoKind::Deletions { resolved.oldest_retained_note(asked) } else { None };
-        let shortfall =
-            shortfall(&inquiry, &scope, &plan, &present.gaps, oldest_retained_note.as_ref().map(|_| scope.to));
-        let notes = [Vec::from_iter(oldest_retained_note), scope.selection.gap_notes(&present.gaps, scope.to)].concat();
-        let moment = format!("{} {}", if kind == UndoKind::Moment { "as of" } else { "since" }, when::moment(to));
+        plan.warnings.extend(request.warnings(plan.actions.iter().map(|action| &action.key)));
+        carry_out(&inquiry, args, &request, plan).await
+    })
+}
 
-        if plan.key_count() == 0 {
-            // The error has the first key of each kind, with its reason.
-            let has_further_keys = plan.lost.len() > 1 || plan.withheld_keys().count() > 1;
-            if args.output == Format::Text && has_further_keys {
-                print_losses(&plan)?;
-            }
-            let reasons = why_nothing(&inquiry, &scope, &plan).await?;
-            let opening = format!("nothing to undo {moment}");
-            return Err([vec![opening], Vec::from_iter(shortfall), reasons, notes].concat().join("; ").into());
+/// Prints a plan, and writes it.
+async fn carry_out(
+    inquiry: &HistoryRun<'_>,
+    args: &UndoArgs,
+    request: &UndoRequest,
+    mut plan: UndoPlan,
+) -> Result<(), CommandError> {
+    let scope = &request.scope;
+    let mut failures = shortfalls(inquiry, scope, &plan);
+    if plan.key_count() == 0 {
+        let is_back = failures.is_empty() && plan.is_complete();
+        // The error has the first key of each kind, with its reason.
+        let has_further_keys = plan.lost.len() > 1 || plan.withheld_keys().count() > 1;
+        if args.output == Format::Text && (is_back || has_further_keys || plan.spared_keys().next().is_some()) {
+            print_remarks(inquiry, &plan)?;
         }
-
-        let heading = match (&implied, kind) {
-            (Some(implied), _) => implied.heading.clone(),
-            (None, UndoKind::Deletions) => format!("deletions {moment}"),
-            (None, _) => moment,
-        };
-        if args.output == Format::Text {
-            print([vec![plan.counts(), heading], notes].concat().join("\n"))?;
-            print_plan(&inquiry, &plan).await?;
-        } else {
-            notes.iter().for_each(note);
+        print_commands(inquiry, FURTHER, &plan.further);
+        if is_back {
+            note("nothing to write: none of these changes is left");
+            return Ok(());
         }
+        let reasons = why_nothing(inquiry, scope, &plan).await?;
+        let opening = format!("nothing to undo ({})", request.heading.join("; "));
+        return Err([vec![opening], failures, reasons].concat().join("; ").into());
+    }
 
-        let mut failures = Vec::from_iter(shortfall);
-        if args.output == Format::Patch {
-            failures.extend(patch::print_commands(&inquiry, &plan).await?);
-        } else if args.dry_run {
+    if args.output == Format::Patch {
+        request.heading.iter().skip(1).for_each(note);
+        failures.extend(patch::print_commands(inquiry, &plan).await?);
+        plan.further.iter().for_each(|undo| note(undo.command_line_with(&inquiry.question.repeated_flags())));
+    } else {
+        print(format_args!("{}\n{}", plan.counts(), request.heading.join("\n")))?;
+        print_plan(inquiry, &plan).await?;
+        if args.dry_run {
             print(format_args!("dry run: would write {}", keys(plan.key_count())))?;
         } else {
-            // By a second run, the last change may be this undo, and `--since 1h` another moment.
-            let exact_moment = match (&implied, kind) {
-                (Some(implied), _) => implied.flags.clone(),
-                (None, UndoKind::Deletions) => {
-                    format!(" with --since {} --until {}", scope.to, until.unwrap_or(scope.now))
-                }
-                (None, _) => format!(" with --to {}", scope.to),
-            };
-            failures.extend(execute(&inquiry, args, &exact_moment, &mut plan).await?);
+            failures.extend(execute(inquiry, args, &request.flags, &mut plan).await?);
             if let Some((opening, commands)) = plan.steps_after_stop(&scope.selection) {
-                print_commands(&inquiry, opening, &commands);
+                print_commands(inquiry, opening, &commands);
                 failures.push(STOPPED.to_owned());
             }
         }
-        if failures.is_empty() { Ok(()) } else { Err(failures.join("; ").into()) }
-    })
+        print_commands(inquiry, FURTHER, &plan.further);
+    }
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("; ").into()) }
 }
 
 async fn make_plan(inquiry: &HistoryRun<'_>, scope: &UndoScope) -> Result<UndoPlan, ClientError> {
@@ -320,7 +280,7 @@ async fn verify(inquiry: &HistoryRun<'_>, plan: &UndoPlan, check: UndoCheck<'_>)
 
     let opening = format!("to try again, {}, then run:", Relapse::remedy(&relapses));
     print_commands(inquiry, &opening, &plan.retries(&inquiry.selection, &relapses));
-    first_of("the undo has not held for", relapses.iter().map(ToString::to_string))
+    first_of("the undo has not held for", relapses.iter())
 }
 
 fn print_commands(inquiry: &HistoryRun<'_>, opening: &str, commands: &[SuggestedRetry]) {
@@ -329,14 +289,14 @@ fn print_commands(inquiry: &HistoryRun<'_>, opening: &str, commands: &[Suggested
     }
 
     summarize(opening.to_owned());
-    let flags = inquiry.exact_flags();
+    let flags = inquiry.question.repeated_flags();
     for command in commands {
         summarize(format!("  {}", command.command_line_with(&flags)));
     }
 }
 
 /// As in `left out 2 keys, first KEY: REASON`; `None` without any line.
-fn first_of(opening: &str, mut lines: impl Iterator<Item = String>) -> Option<String> {
+fn first_of(opening: &str, mut lines: impl Iterator<Item = impl Display>) -> Option<String> {
     let first = lines.next()?;
     let count = 1 + lines.count();
     Some(format!("{opening} {}{} {first}", keys(count), if count > 1 { ", first" } else { ":" }))
@@ -391,37 +351,15 @@ async fn write(
     Err(plan.with_restart_advice(&inquiry.selection, failure).into())
 }
 
-/// Why the plan is less than the user has asked for. `oldest_retained` is set if the period begins before the kept
-/// history.
-fn shortfall(
-    inquiry: &HistoryRun<'_>,
-    scope: &UndoScope,
-    plan: &UndoPlan,
-    gaps: &[pb::Gap],
-    oldest_retained: Option<i64>,
-) -> Option<String> {
-    let lost = first_of("cannot restore", plan.lost.iter().map(|(key, why)| why.line(key)));
-    let lines: Vec<String> = lost.into_iter().chain(first_of("withheld", plan.withheld_keys())).collect();
-    if !lines.is_empty() {
-        return Some(lines.join("; "));
+/// Why the plan is less than the user has asked for.
+fn shortfalls(inquiry: &HistoryRun<'_>, scope: &UndoScope, plan: &UndoPlan) -> Vec<String> {
+    let mut lines = Vec::from_iter(first_of("cannot restore", plan.lost_keys()));
+    lines.extend(first_of("withheld", plan.withheld_keys()));
+    if let Some(end) = inquiry.hole_end.filter(|end| scope.kind == UndoKind::Changes && *end > scope.to) {
+        let advice = "another timeline (--line) may have them";
+        lines.push(format!("the undo may be incomplete: the history lacks changes before revision {end}; {advice}"));
     }
-
-    let hole_end = inquiry.hole_end.filter(|end| scope.kind != UndoKind::Moment && *end > scope.to);
-    let mut gaps = scope.selection.notable_gaps(gaps, scope.to);
-    let is_of_revisions = scope.kind == UndoKind::Changes && !scope.selection.is_one_key();
-    let missing = match gaps.find(|gap| gap.is_busy && (!gap.keeps_deletions || is_of_revisions)) {
-        Some(gap) if is_of_revisions => format!("changes of busy keys before revision {}", gap.begins),
-        Some(gap) => format!("deletions of busy keys before revision {}", gap.begins),
-        None => format!("deletions before revision {}", hole_end.or(oldest_retained)?),
-    };
-
-    let source = if inquiry.question.reads_backup() { "another timeline (--line)" } else { "--backup URL" };
-    Some(format!("the undo may be incomplete: the history lacks {missing}; {source} may have them"))
-}
-
-fn print_losses(plan: &UndoPlan) -> Result<(), CommandError> {
-    plan.withheld_keys().try_for_each(|line| print(format_args!("withheld  {line}")))?;
-    plan.lost.iter().try_for_each(|(key, why)| print(format_args!("lost      {}", why.line(key))))
+    lines
 }
 
 fn keys(count: usize) -> String {
@@ -445,13 +383,8 @@ async fn why_nothing(
     let left_out = first_of("left out", plan.left_out_keys());
     let mut reasons: Vec<String> = missed.into_iter().chain(spared(plan)).chain(left_out).collect();
 
-    if scope.kind == UndoKind::Changes && plan.left_out.is_empty() && plan.lost.is_empty() {
-        let reason = if scope.changes.count() == 0 {
-            "history lists no change in these revisions"
-        } else {
-            "it is undone already"
-        };
-        reasons.push(reason.to_owned());
+    if scope.kind == UndoKind::Changes && scope.changes.count() == 0 && plan.left_out.is_empty() {
+        reasons.push("history lists no such change".to_owned());
     }
     if plan.same_in_substance > 0 {
         let objects = counted(plan.same_in_substance as u64, "object");
@@ -476,17 +409,25 @@ async fn print_plan(inquiry: &HistoryRun<'_>, plan: &UndoPlan) -> Result<(), Com
     })
     .await?;
 
+    print_remarks(inquiry, plan)?;
+    spared(plan).try_for_each(|line| print(format_args!("note: {line} more")))?;
+    if plan.actions.iter().any(|action| action.replaces_object()) { print(ADMISSION) } else { console::flush() }
+}
+
+/// The keys that a plan does not write, and its warnings.
+fn print_remarks(inquiry: &HistoryRun<'_>, plan: &UndoPlan) -> Result<(), CommandError> {
     let left_out = if inquiry.question.view.verbose {
-        plan.left_out_keys().collect()
+        plan.left_out_keys().map(|line| line.to_string()).collect()
     } else {
         plan.left_out_lines(&inquiry.selection)
     };
     left_out.iter().try_for_each(|line| print(format_args!("left out  {line}")))?;
-    print_losses(plan)?;
+    plan.spared_keys().try_for_each(|line| print_row(format_args!("spared    {line}")))?;
+    plan.withheld_keys().try_for_each(|line| print_row(format_args!("withheld  {line}")))?;
+    plan.lost_keys().try_for_each(|line| print_row(format_args!("lost      {line}")))?;
     plan.warnings
         .iter()
         .try_for_each(|(key, text)| print_row(format_args!("warning: {}: {text}", escaped_line(key))))?;
     plan.notes.iter().try_for_each(|note| print(format_args!("warning: {note}")))?;
-    spared(plan).try_for_each(|line| print(format_args!("note: {line} more")))?;
-    if plan.actions.iter().any(|action| action.replaces_object()) { print(ADMISSION) } else { console::flush() }
+    if plan.spared_keys().next().is_some() { print(SPARED) } else { console::flush() }
 }

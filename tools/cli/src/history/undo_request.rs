@@ -1,29 +1,33 @@
-//! The undo without a moment: turns revisions, or a key's last change, into the request for a plan.
+//! Turns the arguments of `sternpost undo` into the request for a plan. All but `--to` only select changes.
+
+use std::collections::HashSet;
+use std::slice;
 
 use bytes::Bytes;
 use tools_history_client::when::{self, When};
-use tools_history_client::{ChosenChanges, LastChange, LastChangeKind, RevisionSet, UndoKind, UndoTarget};
+use tools_history_client::{
+    ChosenChanges, Dependents, HistoryExtent, KeySelection, LastChange, LastChangeKind, RevisionSet, UndoScope,
+    UndoTarget,
+};
 
 use super::HistoryRun;
+use super::arguments::KeyChoice;
 use crate::console::counted;
 use crate::error::{CommandError, note};
 
 pub(super) const SEVERAL_KEYS: &str = "several keys need revisions or a moment: give FIRST..LAST as `sternpost history` \
     prints it, --to WHEN or --deleted --since WHEN, or name one as TYPE/NAME";
-const CLUSTER_WIDE: &str = "this cluster-wide object was changed meanwhile, and stays; the commands that `sternpost history` prints cover whole batches";
+const CLUSTER_WIDE: &str = "this cluster-wide object has a change in these revisions too, which stays; the commands that `sternpost history` prints cover whole batches";
 
-/// The changes that an undo reverses, and the moment before them.
-pub(super) struct ImpliedMoment {
-    pub(super) kind: UndoKind,
-    pub(super) changes: ChosenChanges,
-    pub(super) revision: i64,
-    /// The revision at which the change was the last one.
-    pub(super) now: i64,
-    /// Names the change.
-    pub(super) heading: String,
-    /// The arguments that say the same, as in ` with --deleted --since 7 --until 9`.
+/// A request, and its words.
+pub(super) struct UndoRequest {
+    pub(super) scope: UndoScope,
+    /// The lines that open the plan. The first names the changes.
+    pub(super) heading: Vec<String>,
+    /// The arguments that say the same at any later time, as in ` with --deleted --since 7 --until 9`.
     pub(super) flags: String,
-    pub(super) warnings: Vec<(Bytes, String)>,
+    /// The cluster-wide objects beside a namespace's changes.
+    neighbours: Vec<Bytes>,
 }
 
 /// The flags that limit or widen the changes that an undo without a moment reverses.
@@ -33,35 +37,140 @@ pub(super) struct Undoable {
     pub(super) creation: bool,
 }
 
+impl UndoRequest {
+    fn new(scope: UndoScope, heading: String, flags: String) -> UndoRequest {
+        UndoRequest { scope, heading: vec![heading], flags, neighbours: Vec::new() }
+    }
+
+    /// For the neighbours that a plan does not write.
+    pub(super) fn warnings<'a>(&self, planned: impl Iterator<Item = &'a Bytes>) -> Vec<(Bytes, String)> {
+        let planned: HashSet<&Bytes> = planned.collect();
+        self.neighbours
+            .iter()
+            .filter(|key| !planned.contains(key))
+            .map(|key| (key.clone(), CLUSTER_WIDE.to_owned()))
+            .collect()
+    }
+}
+
 impl HistoryRun<'_> {
-    pub(super) async fn choose_revisions(&mut self, revisions: &RevisionSet) -> Result<ImpliedMoment, CommandError> {
-        let now = self.ask_for(When::AgoMs(0), false).await?.now.unwrap_or_default().revision;
+    pub(super) async fn now(&self) -> Result<i64, CommandError> {
+        Ok(self.ask_for(When::AgoMs(0), false).await?.now.unwrap_or_default().revision)
+    }
+
+    async fn check_retained(&self, revision: i64) -> Result<(), CommandError> {
+        match self.ask_for(When::Revision(revision), false).await {
+            Ok(_) => Ok(()),
+            Err(refusal) => Err(self.explain_moment("the change", When::Revision(revision), refusal).await),
+        }
+    }
+
+    /// A key or an object in the cluster of the selection.
+    pub(super) async fn find_word(&self, word: &str) -> Result<KeySelection, CommandError> {
+        let KeyChoice { namespace, all_namespaces, .. } = self.question.keys;
+        let choice = KeyChoice { key: Some(word), namespace, all_namespaces, ..KeyChoice::default() };
+        let found = choice.select(self.client, self.selection.kube_registry().clone()).await?;
+        if !found.is_known(self.client).await? {
+            return Err(format!("{} has no history", found.label()).into());
+        }
+        self.question.confine(self.selection.of_key(found.keys.key))
+    }
+
+    /// `word` is how the user has spelt the revisions.
+    pub(super) async fn choose_revisions(
+        &self,
+        revisions: &RevisionSet,
+        word: &str,
+    ) -> Result<UndoRequest, CommandError> {
+        if self.question.keys.is_absent() && self.selection.of_key(word.to_owned().into()).is_known(self.client).await?
+        {
+            return Err(CommandError::Usage(format!(
+                "{word} is also a key: for its last change, run what `sternpost history {word}` prints; for these \
+                 revisions, add --prefix ''"
+            )));
+        }
+        let now = self.now().await?;
         if revisions.last() > now {
             return Err(format!("{} is a future revision: the store is at revision {now}", revisions.last()).into());
         }
-        let revision = (revisions.first() - 1).max(1);
-        self.ask_for(When::Revision(revision), false).await?;
+        let before = (revisions.first() - 1).max(1);
+        self.check_retained(before).await?;
 
-        let changes = ChosenChanges::find(self.client, &self.selection, revisions).await?;
-        self.selection = self.selection.for_keys(changes.keys()).map_err(|several| several.to_string())?;
-        let heading = format!("undoing {} of the revisions {revisions}", counted(changes.count() as u64, "change"));
-
-        let mut warnings = Vec::new();
-        if let Some(widened) = self.selection.widened() {
-            for key in ChosenChanges::find(self.client, &widened, revisions).await?.keys() {
-                if widened.kube_registry().parse(key).is_some_and(|object| object.own_namespace().is_none()) {
-                    warnings.push((key.clone(), CLUSTER_WIDE.to_owned()));
-                }
-            }
+        let mut parts = vec![self.selection.clone()];
+        for word in self.question.keys.more {
+            parts.push(self.find_word(word).await?);
         }
-        Ok(ImpliedMoment { kind: UndoKind::Changes, changes, revision, now, heading, flags: String::new(), warnings })
+        let scope = UndoScope::of_revisions(self.client, &parts, revisions, before, now).await?;
+        let heading =
+            format!("undoing {} of the revisions {revisions}", counted(scope.changes.count() as u64, "change"));
+
+        let mut request = UndoRequest::new(scope, heading, String::new());
+        if let Some(widened) = self.selection.widened() {
+            let all = ChosenChanges::of_revisions(self.client, &widened, slice::from_ref(&widened), revisions).await?;
+            let is_cluster_wide =
+                |key: &&Bytes| widened.kube_registry().parse(key).is_some_and(|it| it.own_namespace().is_none());
+            request.neighbours = all.keys().filter(is_cluster_wide).cloned().collect();
+        }
+        Ok(request)
     }
 
-    /// A deleted namespace or definition includes its objects, if the user has named it as an object. An edited one does not.
-    pub(super) async fn imply_moment(&mut self, undoable: Undoable) -> Result<ImpliedMoment, CommandError> {
-        if self.selection.named_key().is_none() {
-            return Err(CommandError::Usage(SEVERAL_KEYS.to_owned()));
+    pub(super) async fn choose_deletions(&mut self) -> Result<UndoRequest, CommandError> {
+        self.include_contents();
+        let (since, resolved) = self.resolve_since().await?;
+        if !self.selection.is_whole_store() {
+            self.check_known(&resolved).await?;
         }
+        let now = resolved.now.unwrap_or_default().revision;
+        let until = match self.question.until {
+            Some(until) => self.resolve("until", until).await?.0.revision,
+            None => now,
+        };
+
+        let changes = ChosenChanges::of_deletions(self.client, &self.selection, since.revision, until, now).await?;
+        let scope = UndoScope::of_changes(&self.selection, changes, since.revision, now)?;
+        let heading = format!("deletions since {}", when::moment(since));
+        let flags = format!(" with --since {} --until {until}", since.revision);
+        let mut request = UndoRequest::new(UndoScope { dependents: self.dependents(), ..scope }, heading, flags);
+        request.heading.extend(self.oldest_retained_note(&resolved));
+        request.heading.extend(self.selection.gap_notes(&resolved.for_deletions().gaps, since.revision));
+        Ok(request)
+    }
+
+    /// With `writes_living`, the plan starts from `--until`, so that a later edit fails its guard.
+    pub(super) async fn choose_moment(&mut self, to: When, writes_living: bool) -> Result<UndoRequest, CommandError> {
+        self.include_contents();
+        let until = self.spare_later_deletions().await?;
+        let (to, resolved) = self.resolve("to", to).await?;
+        self.check_known(&resolved).await?;
+
+        let now = match until {
+            Some(until) if writes_living && until < to.revision => {
+                return Err(CommandError::Usage(
+                    "--until lies before --to: give the earlier moment as --to".to_owned(),
+                ));
+            }
+            Some(until) if writes_living => until,
+            _ => resolved.now.unwrap_or_default().revision,
+        };
+        let scope = UndoScope {
+            dependents: self.dependents(),
+            ..UndoScope::of_moment(self.selection.clone(), to.revision, now)
+        };
+        let mut request =
+            UndoRequest::new(scope, format!("as of {}", when::moment(to)), format!(" with --to {}", to.revision));
+        request.heading.extend(self.selection.gap_notes(&resolved.gaps, to.revision));
+        Ok(request)
+    }
+
+    fn dependents(&self) -> Dependents {
+        if self.names_objects() { Dependents::Restore } else { Dependents::Warn }
+    }
+
+    /// The last change of one key, or the deletion of a namespace.
+    pub(super) async fn choose_last_change(&mut self, undoable: Undoable) -> Result<UndoRequest, CommandError> {
+        let Some(key) = self.selection.named_key().cloned() else {
+            return Err(CommandError::Usage(SEVERAL_KEYS.to_owned()));
+        };
         let resolved = self.ask_for(When::AgoMs(0), false).await?;
         self.check_known(&resolved).await?;
 
@@ -69,7 +178,7 @@ impl HistoryRun<'_> {
         let now = resolved.now.unwrap_or_default().revision;
         let last = LastChange::find(self.client, &self.selection, now).await?;
         if let Some(last) = last.as_ref().filter(|last| last.kind == LastChangeKind::Revival) {
-            let since = last.before_deletion(self.client, &self.selection).await?;
+            let since = last.deletion_start(self.client).await? - 1;
             // An undo looks for dependents only if it restores their owner.
             self.include_contents();
             let remedy = if self.selection.is_one_key() {
@@ -86,7 +195,6 @@ impl HistoryRun<'_> {
         }
 
         // A namespace that a tool has made again still lacks its objects.
-        let key = self.selection.named_key().cloned().unwrap_or_default();
         let is_deleted = last.as_ref().is_some_and(|last| match last.kind {
             LastChangeKind::Replacement(_) => self.selection.is_container(&key) && !undoable.creation,
             kind => kind == LastChangeKind::Deletion,
@@ -108,23 +216,8 @@ impl HistoryRun<'_> {
         let before = last.moment.revision - 1;
         // With a moment, the same words would cover the objects of a namespace or definition too.
         let has_contents = self.names_objects() && !self.selection.clone().with_contents().is_one_key();
-        let mut changes = ChosenChanges::default();
         match last.kind {
-            LastChangeKind::Deletion => {
-                self.include_contents();
-                let revision = last.before_deletion(self.client, &self.selection).await?;
-                let heading = format!("undoing {moment}: deleted");
-                let flags = format!(" with --deleted --since {revision} --until {now}");
-                return Ok(ImpliedMoment {
-                    kind: UndoKind::Deletions,
-                    changes,
-                    revision,
-                    now,
-                    heading,
-                    flags,
-                    warnings: Vec::new(),
-                });
-            }
+            LastChangeKind::Deletion => {}
             LastChangeKind::Edit => {
                 if has_contents && let Some(deleted) = last.earlier_deletion(self.client, &self.selection).await? {
                     let edited = last.moment.revision;
@@ -148,25 +241,27 @@ impl HistoryRun<'_> {
                 )
                 .into());
             }
-            LastChangeKind::Replacement(deleted) if !undoable.creation => changes.add(&key, deleted),
             _ => {}
         }
 
-        changes.add(&key, last.moment.revision);
-        last.repeats.iter().rev().for_each(|revision| changes.add(&key, *revision));
-        let revisions = changes.revisions_of(&key).expect("a change is chosen");
-        let earlier = if is_deleted { "deleted, and then " } else { "" };
-        let heading = format!("undoing {moment}: {earlier}{}", last.headline);
-        let flags = format!(" with {revisions} as its first argument");
-        Ok(ImpliedMoment {
-            kind: UndoKind::Changes,
-            changes,
-            revision: revisions.first() - 1,
-            now,
-            heading,
-            flags,
-            warnings: Vec::new(),
-        })
+        let revisions = match last.kind {
+            LastChangeKind::Replacement(_) if undoable.creation => last.own_revisions(),
+            _ => last.revisions(self.client).await?,
+        };
+        let to = revisions.first() - 1;
+        self.check_retained(to).await?;
+        let named = self.selection.of_key(key);
+        let changes = ChosenChanges::of_revisions(self.client, &named, slice::from_ref(&named), &revisions).await?;
+        if is_deleted {
+            self.include_contents();
+        }
+        let scope =
+            UndoScope { dependents: self.dependents(), ..UndoScope::of_changes(&self.selection, changes, to, now)? };
+        let heading = match last.kind {
+            LastChangeKind::Deletion => format!("undoing {moment}: deleted"),
+            _ => format!("undoing {moment}: {}{}", if is_deleted { "deleted, and then " } else { "" }, last.headline),
+        };
+        Ok(UndoRequest::new(scope, heading, format!(" with {revisions} as its first argument")))
     }
 
     /// True if the user has named objects as kubectl does, and not by a key.
@@ -183,7 +278,7 @@ impl HistoryRun<'_> {
     }
 
     /// Applies `--until`, if it is given, and returns its revision.
-    pub(super) async fn spare_later_deletions(&mut self) -> Result<Option<i64>, CommandError> {
+    async fn spare_later_deletions(&mut self) -> Result<Option<i64>, CommandError> {
         let Some(until) = self.question.until else { return Ok(None) };
         let (until, _) = self.resolve("until", until).await?;
         self.selection = self.selection.clone().without_deletions_after(self.client, until.revision).await?;
@@ -201,26 +296,16 @@ impl HistoryRun<'_> {
         }
 
         let key = &self.selection.keys.key;
-        let target = if self.names_objects() {
-            let kind = self.question.keys.key.and_then(|word| word.split('/').next());
-            UndoTarget::object(self.selection.kube_registry(), key, kind)
-        } else {
-            UndoTarget::key(key)
-        };
+        let kind = self.question.keys.key.and_then(|word| word.split('/').next());
+        let object =
+            if self.names_objects() { UndoTarget::object(self.selection.kube_registry(), key, kind) } else { None };
+        let Some(target) = object.or_else(|| UndoTarget::key(key)) else { return Ok(None) };
 
         let Some(last) = LastChange::find(self.client, &self.selection, now).await? else { return Ok(None) };
-        let revision = last.moment.revision;
-        let end = last.repeats.first().copied().unwrap_or(revision);
-        let changes = match last.kind {
-            LastChangeKind::Restoration | LastChangeKind::Revival | LastChangeKind::Unknown => return Ok(None),
-            // The deletion of an object takes several writes, and goes on with its dependents.
-            LastChangeKind::Deletion if self.selection.kube_registry().parse(key).is_some() => {
-                let since = last.before_deletion(self.client, &self.selection).await?;
-                format!(" --deleted --since {since} --until {now}")
-            }
-            LastChangeKind::Replacement(deleted) => format!(" {deleted}..{deleted},{revision}..{end}"),
-            _ => format!(" {revision}..{end}"),
-        };
-        Ok(target.map(|target| (last, target.command_line(&changes, &self.exact_flags()))))
+        if matches!(last.kind, LastChangeKind::Restoration | LastChangeKind::Revival | LastChangeKind::Unknown) {
+            return Ok(None);
+        }
+        let command = target.command_line(&format!(" {}", last.revisions(self.client).await?), &self.exact_flags());
+        Ok(Some((last, command)))
     }
 }

@@ -14,7 +14,7 @@ use objects::escaped_json;
 use rpc_state::traffic::WINDOW_SECONDS;
 use text::duration;
 use tokio::time::sleep;
-use tools_history_client::{KubeRegistry, pb, top_json};
+use tools_history_client::{pb, top_json};
 
 use crate::arguments::{Format, chosen_prefix, formats};
 use crate::client::{self, Client, Connection, HEADING};
@@ -70,9 +70,9 @@ pub(crate) struct TopArgs {
     output: Format,
     #[command(flatten)]
     connection: Connection,
-    /// The apiserver's flag of this name
-    #[arg(long, value_name = "PREFIX", default_value = KubeRegistry::STANDARD, help_heading = HEADING)]
-    etcd_prefix: String,
+    /// The apiserver's flag of this name [default: the store's only cluster, or /registry]
+    #[arg(long, value_name = "PREFIX", help_heading = HEADING)]
+    etcd_prefix: Option<String>,
 }
 
 fn help() -> String {
@@ -94,17 +94,24 @@ fn interval(text: &str) -> Result<Duration, String> {
 
 pub(crate) fn run(args: &TopArgs) -> Result<(), CommandError> {
     let is_json = args.output == Format::Json;
-    let request = view::request(args, chosen_prefix(args.key.as_deref(), args.prefix.as_ref())?);
-    let show = |table: &pb::TopResponse| {
-        let text = if is_json {
-            escaped_json(&top_json(table), false)
-        } else {
-            render::lines(table, &request, Viewport::UNLIMITED).join("\n")
-        };
-        print(text)
-    };
+    let mut request = view::request(args, chosen_prefix(args.key.as_deref(), args.prefix.as_ref())?);
     let has_screen = stdout().is_terminal() && std::env::var_os("TERM").is_none_or(|kind| kind != "dumb");
     client::run(&args.connection, async |client| {
+        // The table matters more than its cluster, also while the store is in trouble.
+        if args.etcd_prefix.is_none()
+            && let Ok([only]) = client::promptly(client.registries()).await.as_deref()
+        {
+            only.prefix().clone_into(&mut request.etcd_prefix);
+        }
+        let show = |table: &pb::TopResponse| {
+            let text = if is_json {
+                escaped_json(&top_json(table), false)
+            } else {
+                render::lines(table, &request, Viewport::UNLIMITED).join("\n")
+            };
+            print(text)
+        };
+
         if args.once {
             let table = settled_table(client, &request).await?;
             show(&table)?;

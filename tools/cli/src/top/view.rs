@@ -45,7 +45,7 @@ pub(super) fn request(args: &TopArgs, prefix: Option<&str>) -> TopRequest {
         prefix: prefix.unwrap_or_default().to_owned().into(),
         namespace: args.namespace.clone().unwrap_or_default(),
         // An empty one would mean the standard one.
-        etcd_prefix: format!("{}/", args.etcd_prefix),
+        etcd_prefix: args.etcd_prefix.as_ref().map(|prefix| format!("{prefix}/")).unwrap_or_default(),
         depth: args.depth.unwrap_or_default(),
         separator: args.separator.clone().into(),
         limit: args.limit.unwrap_or_default(),

@@ -5,7 +5,6 @@ pub(crate) mod splice;
 pub(crate) mod top;
 pub mod when;
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
@@ -99,9 +98,9 @@ pub(crate) fn detached(bytes: &[u8]) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }
 
-/// The `in_order` of a request for the changes between two revisions.
-pub(crate) fn is_cheaper_in_order(keys: &pb::Keys, from: i64, upto: i64) -> bool {
-    !keys.range_end.is_empty() && upto > 0 && upto - from < IN_ORDER_REVISIONS_MAX
+pub(crate) fn changes_request(keys: &pb::Keys, from: i64, upto: i64) -> pb::VersionsRequest {
+    let in_order = !keys.range_end.is_empty() && upto > 0 && upto - from < IN_ORDER_REVISIONS_MAX;
+    pb::VersionsRequest { keys: Some(keys.clone()), from, upto, in_order, marks_corrupt: true, ..Default::default() }
 }
 
 /// `None` if the user lacks the permission.
@@ -297,6 +296,11 @@ impl ApiClient {
         self.stream("/sternpost.v1.History/Versions", request).await.map(ChangeReader::new)
     }
 
+    /// The changes between two revisions, both included. A corrupt version is marked.
+    pub async fn changes(&self, keys: &pb::Keys, from: i64, upto: i64) -> Result<ChangeReader, Status> {
+        self.versions(changes_request(keys, from, upto)).await
+    }
+
     /// The changes of a key up to a revision, newest first.
     pub(crate) fn back_from(&self, key: Bytes, upto: i64) -> BackwardWalk<'_> {
         let request = pb::VersionsRequest {
@@ -328,30 +332,15 @@ impl ApiClient {
         self.stream("/sternpost.v1.History/Differences", request).await.map(ChangeReader::new)
     }
 
-    /// The deletions between two revisions, both included. A corrupt version is marked. An older server sends puts too.
+    /// Like `changes`, for deletions alone.
     pub async fn deletions(&self, keys: &pb::Keys, from: i64, upto: i64) -> Result<ChangeReader, Status> {
-        let in_order = is_cheaper_in_order(keys, from, upto);
-        let request = pb::VersionsRequest { keys: Some(keys.clone()), from, upto, in_order, ..Default::default() };
-        self.versions(pb::VersionsRequest { deletions_only: true, marks_corrupt: true, ..request }).await
+        self.versions(pb::VersionsRequest { deletions_only: true, ..changes_request(keys, from, upto) }).await
     }
 
-    /// Like `living` at `now`, but it may leave out the keys that were not written after `since`.
-    pub(crate) async fn written_since(&self, keys: pb::Keys, since: i64, now: i64) -> Result<ChangeReader, Status> {
-        if !is_cheaper_in_order(&keys, since, now) {
-            return self.living(keys, now).await;
-        }
-
-        let request = pb::VersionsRequest { keys: Some(keys), from: since + 1, upto: now, ..Default::default() };
-        let mut changes = self.versions(pb::VersionsRequest { keys_only: true, in_order: true, ..request }).await?;
-        let mut living = BTreeMap::new();
-        while let Some(change) = changes.next().await? {
-            match change.after {
-                Some(_) => living.insert(change.key.clone(), change),
-                None => living.remove(&change.key),
-            };
-        }
-        // The stream has ended, so the reader yields only these.
-        Ok(ChangeReader { chunk: Vec::from_iter(living.into_values()).into_iter(), ..changes })
+    /// The oldest retained revision, for a caller who may read this key.
+    pub(crate) async fn floor_of(&self, key: &Bytes) -> Result<i64, Status> {
+        let request = pb::ResolveRequest { keys: Some(one_key(key.clone())), ..Default::default() };
+        Ok(self.resolve(request).await?.floor.unwrap_or_default().revision)
     }
 
     /// The keys at a revision, without values.
@@ -379,13 +368,16 @@ impl ApiClient {
         }
     }
 
-    /// What `read` makes of each key at its revision; an empty value stands for a missing key or value.
+    /// What `read` makes of each key at its revision; an empty value stands for one that is missing or forbidden.
     pub(crate) async fn read_each<T>(&self, keys: &[(Bytes, i64)], read: fn(&KeyValue) -> T) -> Result<Vec<T>, Status> {
         let mut all = Vec::new();
         for some in keys.chunks(READS_AT_ONCE) {
-            let reads = some
-                .iter()
-                .map(|(key, revision)| async { self.range(one_key(key.clone()), *revision).await?.all().await });
+            let reads = some.iter().map(|(key, revision)| async {
+                match if_permitted(self.range(one_key(key.clone()), *revision).await)? {
+                    Some(found) => found.all().await,
+                    None => Ok(Vec::new()),
+                }
+            });
             for mut found in try_join_all(Vec::from_iter(reads)).await? {
                 all.push(read(&found.pop().and_then(|found| found.after).unwrap_or_default()));
             }
@@ -425,8 +417,8 @@ impl BackwardWalk<'_> {
             && let Some(request) = self.request.take()
         {
             let page = match self.client.versions(request.clone()).await?.all().await {
-                // The walk has passed the oldest retained revision.
-                Err(refusal) if request.limit > 1 && status::oldest_retained_in(&refusal).is_some() => Vec::new(),
+                // The walk has passed the oldest retained revision, or has begun before it.
+                Err(refusal) if status::oldest_retained_in(&refusal).is_some() => Vec::new(),
                 page => page?,
             };
             let oldest = page.last().filter(|_| page.len() as u64 == request.limit).and_then(|last| last.moment);

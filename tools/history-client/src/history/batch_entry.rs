@@ -6,7 +6,7 @@ use bytes::Bytes;
 use objects::{ReadableValue, escaped_line};
 use serde_json::Value;
 
-use super::bookkeeping::{MANAGERS, UNDO_MANAGER, are_controllers, is_manual};
+use super::bookkeeping::{MANAGERS, are_controllers, is_manual};
 use super::facts::{items, text};
 use super::helm_records::HelmPart;
 use super::series::{WritePatterns, patterns};
@@ -30,6 +30,8 @@ pub struct BatchEntry {
     pub text: String,
     /// The holder of a lease wrote it, or the lease has ended. It is not listed.
     pub is_leased: bool,
+    /// A compaction has dropped the value before or after it.
+    pub lacks_value: bool,
     pub(super) key_hash: u64,
     pub(super) kind: WriteKind,
     /// A deletion names no tool. There this is the program that managed the object, which may prune it.
@@ -63,15 +65,15 @@ impl BatchEntry {
         let is_deletion = kind == WriteKind::Deletion;
         let deleted = if is_deletion { story.old.as_ref() } else { None };
         let object = deleted.or(story.value.as_ref()).and_then(ReadableValue::object).unwrap_or(&Value::Null);
-        let tool = if is_deletion { program_of(object) } else { story.changes.authors.join(", ") };
+        let tool = if is_deletion && !*is_by_undo { program_of(object) } else { story.changes.authors.join(", ") };
         // Helm writes as both `Helm` and `helm`.
         let tool = escaped_line(tool.to_lowercase());
 
         let cluster = selection.cluster_of(key);
         let prefix = cluster.map_or("", KubeRegistry::prefix);
         let namespace = cluster.and_then(|cluster| cluster.parse(key)?.own_namespace());
-        let has_evidence = if is_deletion { namespace.is_some() } else { !tool.is_empty() };
-        let action = if has_evidence && !is_deletion { None } else { Some(kind) };
+        let has_evidence = *is_by_undo || if is_deletion { namespace.is_some() } else { !tool.is_empty() };
+        let action = if has_evidence && (!is_deletion || *is_by_undo) { None } else { Some(kind) };
         let is_container = selection.is_container(key);
         let is_teardown = is_deletion && is_container;
 
@@ -84,13 +86,14 @@ impl BatchEntry {
             moment: moment.unwrap_or_default(),
             text: String::new(),
             is_leased: !leases.is_empty() && !leases.contains(&0),
+            lacks_value: story.lacks_value(),
             key_hash,
             kind,
             cluster: cluster.cloned(),
             namespace: namespace.map(|name| detached(name.as_bytes())),
             author: if is_teardown { None } else { Some(hash((prefix, &tool, action))) },
             patterns: if has_evidence { None } else { Some(patterns(key, after.as_ref().map_or(&[], |kv| &kv.value))) },
-            helm: if *is_by_undo || tool == UNDO_MANAGER { None } else { HelmPart::of(key, namespace, object) },
+            helm: if *is_by_undo { None } else { HelmPart::of(key, namespace, object) },
             parents: selection.containers_of(key).iter().map(hash).chain(owners).collect(),
             name: if is_container { key_hash } else { by_uid(text(object, "/metadata/uid")) },
             is_teardown,
@@ -113,9 +116,10 @@ impl BatchEntry {
 
     /// The namespace or folder that like changes share.
     pub(super) fn place(&self) -> Bytes {
-        match self.patterns {
-            Some(_) => self.key.slice_ref(folder(&self.key)),
-            None => self.namespace.clone().unwrap_or_default(),
+        if self.patterns.is_some() || self.cluster.is_none() {
+            self.key.slice_ref(folder(&self.key))
+        } else {
+            self.namespace.clone().unwrap_or_default()
         }
     }
 
@@ -133,7 +137,7 @@ fn program_of(object: &Value) -> String {
 }
 
 /// A key up to its last slash.
-pub(super) fn folder(key: &[u8]) -> &[u8] {
+pub(crate) fn folder(key: &[u8]) -> &[u8] {
     let end = key.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
     key.split_at(end).0
 }

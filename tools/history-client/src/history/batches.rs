@@ -9,7 +9,7 @@ use super::helm_records::{HelmStage, release_of};
 use crate::{KeySelection, KubeRegistry, RevisionSet, pb};
 
 /// Times are up to a second early, so a pause of a second never splits a batch, and one of three always does.
-pub(super) const PAUSE_MS: u64 = 2000;
+pub(crate) const PAUSE_MS: u64 = 2000;
 /// This many like creations or deletions are a program's work.
 pub(super) const STEADY_WRITES: usize = 50;
 

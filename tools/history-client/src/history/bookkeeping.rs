@@ -7,11 +7,8 @@
 //! A field that is newer than our tables counts like any other. If it is `false` or 0, it is shown only when no other field
 //! changed: a newer apiserver adds such fields to every object that it writes.
 
-use jiff::Timestamp;
 use objects::{FieldChange, ReadableValue, ValueChanges};
 use serde_json::Value;
-
-use super::facts::{items, text};
 
 pub(crate) const UNDO_MANAGER: &str = "sternpost-undo";
 pub(crate) const REPLICAS: &str = "spec.replicas";
@@ -100,12 +97,6 @@ pub(crate) fn is_bookkeeping(field: &FieldChange) -> bool {
 pub(crate) fn is_edit(changes: &ValueChanges) -> bool {
     let is_edited = |field| !is_bookkeeping(field) && !is_adoption(field, &changes.authors) && !is_release(field);
     changes.fields.iter().any(is_edited) && !are_controllers(&changes.authors)
-}
-
-/// The time of the undo's entry. A write to `scale` keeps the entry, so only a new time shows an undo.
-pub(crate) fn undo_time(value: &ReadableValue) -> Option<Timestamp> {
-    let entry = items(value.object()?, MANAGERS).iter().find(|entry| text(entry, "/manager") == UNDO_MANAGER)?;
-    text(entry, "/time").parse().ok()
 }
 
 /// False without any author.

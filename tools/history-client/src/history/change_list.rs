@@ -6,12 +6,14 @@
 //! - That batch deleted its namespace, definition or owner, and it is a deletion too.
 //! - That batch is a run of Helm, and the release's record shows that it belongs to it.
 //! - Both have the same author and place, no key in common, and no pause between them. For plain keys, no other change
-//!   lies between them either.
+//!   of their folder lies between them either.
 
 use std::collections::{HashMap, HashSet};
 use std::mem::take;
 
-use super::batch_entry::{BatchEntry, WriteKind, hash};
+use bytes::Bytes;
+
+use super::batch_entry::{BatchEntry, WriteKind, folder, hash};
 use super::batches::{ChangeBatch, PAUSE_MS, STEADY_WRITES};
 use super::bookkeeping::is_manual;
 use super::helm_records::HelmStage;
@@ -24,6 +26,8 @@ const LONG_PAUSE_MS: u64 = 900_000;
 const FOLDED_EDITS: usize = 5;
 /// Beyond this many entries, the older half of the batches is complete.
 const HELD_ENTRIES_MAX: usize = 4000;
+/// The range of a deeper folder ends at each listed change of the selection.
+const FOLDER_DEPTH_MAX: usize = 16;
 
 /// A batch with the number by which links name it.
 type NumberedBatch = (usize, ChangeBatch);
@@ -42,6 +46,12 @@ pub struct ChangeList<'a> {
     /// The last two revisions that changed the selection.
     previous: i64,
     revision: i64,
+    /// By the hash of a folder: the last revision before the newest that changed a key in it, and one below it.
+    last_in: HashMap<u64, i64>,
+    last_below: HashMap<u64, i64>,
+    /// The keys of the newest revision.
+    newest_keys: Vec<Bytes>,
+    newest_revision: i64,
 }
 
 impl<'a> ChangeList<'a> {
@@ -58,6 +68,10 @@ impl<'a> ChangeList<'a> {
             newest: Vec::new(),
             previous: 0,
             revision: 0,
+            last_in: HashMap::new(),
+            last_below: HashMap::new(),
+            newest_keys: Vec::new(),
+            newest_revision: 0,
         }
     }
 
@@ -73,9 +87,11 @@ impl<'a> ChangeList<'a> {
 
         for entry in entries {
             let single = ChangeBatch::new(entry, self.selection);
-            if self.newest.first().is_some_and(|batch| batch.last.revision < single.last.revision) {
-                take(&mut self.newest).into_iter().for_each(|next| self.place(next));
+            if self.newest_revision < single.last.revision {
+                self.end_revision();
+                self.newest_revision = single.last.revision;
             }
+            self.newest_keys.push(single.first().key.clone());
             if single.is_selected && single.last.revision > self.revision {
                 self.previous = self.revision;
                 self.revision = single.last.revision;
@@ -90,6 +106,26 @@ impl<'a> ChangeList<'a> {
                 None => self.newest.push(single),
             }
         }
+    }
+
+    fn end_revision(&mut self) {
+        take(&mut self.newest).into_iter().for_each(|next| self.place(next));
+        for key in take(&mut self.newest_keys) {
+            self.last_in.insert(hash(folder(&key)), self.newest_revision);
+            let ends = key.iter().enumerate().filter(|(_, byte)| **byte == b'/').map(|(at, _)| at + 1);
+            for end in ends.take(FOLDER_DEPTH_MAX).chain([0]) {
+                self.last_below.insert(hash(key.split_at(end).0), self.newest_revision);
+            }
+        }
+    }
+
+    /// The listed revision before some changes, among the keys that their command covers.
+    fn previous_of(&self, next: &ChangeBatch) -> i64 {
+        if !next.is_selected {
+            return next.last.revision - 1;
+        }
+        let below = next.own_folder(self.selection).and_then(|folder| self.last_below.get(&hash(folder.as_bytes())));
+        below.copied().unwrap_or(self.previous)
     }
 
     /// Takes the changes of one revision in one cluster.
@@ -107,9 +143,9 @@ impl<'a> ChangeList<'a> {
             }
         }
 
+        let previous = self.previous_of(&next);
         if let Some(batch) = self.batches.get_mut(&number) {
             batch.helm = batch.helm_stage_after(next.first()).or(batch.helm);
-            let previous = if next.is_selected { self.previous } else { next.last.revision - 1 };
             return batch.absorb(next, previous, self.entries_max);
         }
 
@@ -118,7 +154,9 @@ impl<'a> ChangeList<'a> {
             next.helm = Some(HelmStage::AtWork);
             next.author = None;
         }
-        let may_continue = self.previous == 0 || (next.cluster.is_some() && is_first_of_source);
+        let is_first_in_folder = !self.last_in.contains_key(&hash(&*next.place));
+        let may_continue =
+            self.previous == 0 || if next.cluster.is_some() { is_first_of_source } else { is_first_in_folder };
         let is_near_cut = self.cut.is_some_and(|cut| next.last.time_ms <= cut.time_ms + PAUSE_MS);
         next.is_cut = next.last.revision <= self.since || (is_near_cut && may_continue);
         self.batches.insert(number, next);
@@ -149,7 +187,8 @@ impl<'a> ChangeList<'a> {
         }
 
         let (number, batch) = find(next.source()?)?;
-        let is_interrupted = next.cluster.is_none() && batch.last.revision != self.previous;
+        let is_interrupted =
+            next.cluster.is_none() && self.last_in.get(&hash(&*next.place)) > Some(&batch.last.revision);
         let is_like = batch.source() == next.source() && batch.keys.is_disjoint(&next.keys) && !next.begins_helm_run();
         (is_like && !is_interrupted && batch.reaches(next.last, PAUSE_MS)).then_some(number)
     }
@@ -161,13 +200,16 @@ impl<'a> ChangeList<'a> {
         self.batches.extend(older.split_off(if is_long { older.len() / 2 } else { 0 }));
         if is_long {
             self.links.retain(|_, number| self.batches.contains_key(number));
+            let oldest = self.batches.values().map(|batch| batch.last.revision).min().unwrap_or(i64::MAX);
+            self.last_in.retain(|_, revision| *revision >= oldest);
+            self.last_below.retain(|_, revision| *revision >= oldest);
         }
         listed(older)
     }
 
     /// The remaining batches, in the order of their last changes.
     pub fn finish(mut self) -> Vec<ChangeBatch> {
-        take(&mut self.newest).into_iter().for_each(|next| self.place(next));
+        self.end_revision();
         listed(folded(self.batches))
     }
 }

@@ -1,7 +1,11 @@
-//! Finds the `--etcd-prefix` of each cluster in a store, by a namespace that every cluster has and nobody can delete.
+//! Finds the `--etcd-prefix` of each cluster in a store.
+//!
+//! An object's value tells its prefix. But an encrypted one does not, and one cluster may have further prefixes for its
+//! aggregated apiservers. So a cluster is known by a namespace that it must have, unless the store has none.
 
 use bytes::Bytes;
-use objects::keys::NAMESPACES;
+use objects::StoredValue;
+use objects::keys::{NAMESPACES, folder_of_key};
 use storage::shell::quoted;
 use tonic::Status;
 
@@ -13,6 +17,9 @@ use crate::{ApiClient, KeySelection, KubeRegistry, one_key, pb};
 const SYSTEM_NAMESPACE: &str = "/namespaces/kube-system";
 /// The segments of a prefix that are tried.
 const DEPTH_MAX: usize = 8;
+/// Without namespaces, the search passes this many names, and reads a value in this many folders.
+const NAMES_MAX: usize = 10_000;
+const FOLDERS_MAX: usize = 32;
 /// An error names this many clusters.
 const NAMED_MAX: usize = 10;
 
@@ -24,6 +31,20 @@ pub struct SeveralClusters(pub Vec<KubeRegistry>);
 fn named(clusters: &[KubeRegistry]) -> String {
     let prefixes = Vec::from_iter(clusters.iter().take(NAMED_MAX).map(|cluster| quoted(cluster.prefix())));
     prefixes.join(", ") + if clusters.len() > NAMED_MAX { ", ..." } else { "" }
+}
+
+/// `None` for a manifest or a copy of an object that somebody keeps among plain keys.
+fn cluster_told_by(key: &[u8], value: &[u8]) -> Option<KubeRegistry> {
+    let StoredValue::Object(object) = StoredValue::of(value) else { return None };
+    // kcp has further segments below the standard prefix.
+    let standard = KubeRegistry::new(KubeRegistry::STANDARD);
+    if key.starts_with(standard.prefix().as_bytes()) {
+        return Some(standard);
+    }
+
+    let cluster = KubeRegistry::of_object(key, &object)?;
+    let is_in_place = cluster.parse(key)?.has_type(&object.kind.to_lowercase());
+    if is_in_place && !ObjectFacts::of(value).uid.is_empty() { Some(cluster) } else { None }
 }
 
 impl KeySelection {
@@ -83,13 +104,40 @@ impl ApiClient {
         }
 
         let own = with_prefix(standard.prefix().to_owned().into());
-        let before = self.registries_in(pb::Keys { range_end: own.key, ..all.clone() }).await?;
-        let behind = self.registries_in(pb::Keys { key: own.range_end, ..all }).await?;
+        let before = self.with_namespaces(pb::Keys { range_end: own.key, ..all.clone() }).await?;
+        let behind = self.with_namespaces(pb::Keys { key: own.range_end, ..all }).await?;
         Ok([vec![standard], before, behind].concat())
     }
 
     /// The clusters within a range of keys.
     pub async fn registries_in(&self, keys: pb::Keys) -> Result<Vec<KubeRegistry>, Status> {
+        let mut found = self.with_namespaces(keys.clone()).await?;
+        if !found.is_empty() {
+            return Ok(found);
+        }
+
+        // A store for some types has no namespaces. The first key of each folder is asked.
+        let Some(mut known) = if_permitted(self.known(keys).await)? else { return Ok(found) };
+        let mut asked = Vec::<Bytes>::new();
+        for _ in 0..NAMES_MAX {
+            let Some(pb::Change { key, .. }) = known.next().await? else { break };
+            let is_known = found.iter().any(|cluster| key.starts_with(cluster.prefix().as_bytes()));
+            let folder = key.slice_ref(folder_of_key(&key, 0, 2, b'/'));
+            if !is_known && asked.last() != Some(&folder) && asked.len() < FOLDERS_MAX {
+                asked.push(folder);
+                found.extend(cluster_told_by(&key, &self.last_value(&key).await?));
+            }
+        }
+        Ok(found)
+    }
+
+    /// What a key has stored last. Empty if that is not kept.
+    pub(crate) async fn last_value(&self, key: &Bytes) -> Result<Bytes, Status> {
+        let last = self.back_from(key.clone(), 0).next().await?.unwrap_or_default();
+        Ok(last.after.or(last.before).unwrap_or_default().value)
+    }
+
+    async fn with_namespaces(&self, keys: pb::Keys) -> Result<Vec<KubeRegistry>, Status> {
         let mut found = Vec::new();
         let named = pb::Keys { contains: SYSTEM_NAMESPACE.into(), ..keys };
         let Some(mut keys) = if_permitted(self.known(named).await)? else { return Ok(found) };
@@ -103,8 +151,11 @@ impl ApiClient {
     /// The prefix above the first of some keys, if that key stores an object.
     pub async fn registry_above(&self, keys: pb::Keys) -> Result<Option<KubeRegistry>, Status> {
         let Some(key) = self.first_known(keys).await? else { return Ok(None) };
-        let last = self.back_from(key.clone(), 0).next().await?.and_then(|change| change.after.or(change.before));
-        if !ObjectFacts::of(&last.unwrap_or_default().value).is_of_apiserver() {
+        let value = self.last_value(&key).await?;
+        if let Some(cluster) = cluster_told_by(&key, &value) {
+            return Ok(Some(cluster));
+        }
+        if StoredValue::of(&value) == StoredValue::Other && !value.is_empty() {
             return Ok(None);
         }
 

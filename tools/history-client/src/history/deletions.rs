@@ -17,6 +17,7 @@ const GROUPS_MAX: usize = 1000;
 /// The names that a group keeps, and the characters of each text.
 const NAMES_MAX: usize = 3;
 const TEXT_CHARS_MAX: usize = 256;
+const NOT_KEPT_NAMES_MAX: usize = 100;
 
 /// What was deleted.
 #[derive(Debug, Default)]
@@ -86,6 +87,8 @@ pub struct DeletedGroup {
     pub finished: u64,
     /// Those whose last value is no longer kept, or corrupt.
     pub lost: u64,
+    /// The first names of those whose value a compaction has dropped.
+    pub not_kept: Vec<String>,
     /// The first names, each once.
     pub names: Vec<String>,
     pub has_more_names: bool,
@@ -124,8 +127,7 @@ impl Deletions {
         let from = if since == 0 { 0 } else { since + 1 };
         let mut versions = client.deletions(&selection.keys, from, now).await?;
         while let Some(change) = versions.next().await? {
-            // An older server sends the puts too.
-            if change.after.is_none() && selection.has(&change.key) {
+            if selection.has(&change.key) {
                 add(&change);
             }
         }
@@ -230,7 +232,8 @@ impl DeletionTally<'_> {
     fn add(&mut self, deletion: &pb::Change) {
         let registry = self.selection.registry_of(&deletion.key);
         let folder = registry.folder(&deletion.key);
-        match Ephemeral::in_folder(folder) {
+        let facts = ObjectFacts::of(deletion.before.as_ref().map_or(&[], |last| &last.value)).at(&deletion.key);
+        match facts.ephemeral.or(Ephemeral::in_folder(folder)) {
             Some(Ephemeral::Event) => return self.sums.events += 1,
             Some(Ephemeral::Lease | Ephemeral::MasterLease) => return self.sums.leases += 1,
             None => {}
@@ -245,15 +248,18 @@ impl DeletionTally<'_> {
             &mut ungrouped
         };
         let moment = deletion.moment.unwrap_or_default();
-        group.record(cut(name), moment);
+        let name = cut(name);
+        group.record(name.clone(), moment);
         group.terminating += u64::from(deletion.after.is_some());
         if deletion.is_made_again {
             return group.made_again += 1;
         }
+        if deletion.before_is_not_kept && group.not_kept.len() < NOT_KEPT_NAMES_MAX {
+            return group.not_kept.push(name);
+        }
         let Some(last) = deletion.before.as_ref().filter(|_| !deletion.before_is_corrupt) else {
             return group.lost += 1;
         };
-        let facts = ObjectFacts::of(&last.value);
         if facts.upkeep(folder, ActionKind::Revive).is_some() {
             group.controlled += 1;
         } else if last.lease != 0 {

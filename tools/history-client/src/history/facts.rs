@@ -3,7 +3,7 @@
 use std::fmt;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use objects::{ReadableValue, escaped_line, has_kubernetes_magic, value_at};
+use objects::{ObjectIdentity, ReadableValue, escaped_line, has_kubernetes_magic, value_at};
 use serde_json::Value;
 
 use super::bookkeeping::{MANAGERS, UNDO_MANAGER, are_controllers, is_manual};
@@ -71,6 +71,9 @@ pub(crate) struct ObjectFacts {
     /// As a ConfigMap or a Secret, a hash of its data.
     data_hash: Option<u64>,
     pub(crate) is_secret: bool,
+    pub(crate) is_namespace: bool,
+    /// By its kind, so under any key.
+    pub(crate) ephemeral: Option<Ephemeral>,
     /// It is a Secret that Kubernetes deletes while its ServiceAccount is missing.
     pub(crate) is_account_token: bool,
     /// As a Job or a CronJob, it is neither finished nor suspended.
@@ -154,6 +157,9 @@ impl ObjectFacts {
             .iter()
             .filter(|entry| value_at(entry, "/fieldsV1/f:metadata/f:ownerReferences").is_some());
         let owner_managers: Vec<&str> = owner_entries.map(|entry| text(entry, "/manager")).collect();
+        let [api_version, kind, namespace, name] =
+            ["/apiVersion", "/kind", "/metadata/namespace", "/metadata/name"].map(|path| text(object, path).to_owned());
+        let identity = ObjectIdentity { api_version, kind, namespace, name };
 
         ObjectFacts {
             is_generated: are_controllers(&managers),
@@ -181,9 +187,16 @@ impl ObjectFacts {
             },
             claim_uid: text(object, "/spec/claimRef/uid").into(),
             data_hash: None,
-            is_secret: text(object, "/kind") == "Secret",
+            is_secret: identity.is_secret(),
+            is_namespace: identity.kind == "Namespace" && identity.group().is_empty(),
+            ephemeral: Ephemeral::of_object(b"", &identity),
             is_account_token: text(object, "/type") == "kubernetes.io/service-account-token",
         }
+    }
+
+    /// Adds what the key of an opaque object tells.
+    pub(crate) fn at(self, key: &[u8]) -> ObjectFacts {
+        if self.is_opaque { ObjectFacts { ephemeral: Ephemeral::of_key(key), ..self } } else { self }
     }
 
     /// True for an object, readable or not.
@@ -213,7 +226,7 @@ impl ObjectFacts {
     }
 
     pub(crate) fn upkeep(&self, folder: &str, kind: ActionKind) -> Option<Upkeep> {
-        if let Some(kind) = Ephemeral::in_folder(folder) {
+        if let Some(kind) = self.ephemeral.or(Ephemeral::in_folder(folder)) {
             return Some(Upkeep::Ephemeral(kind));
         }
         let controller = self.owners.iter().find(|owner| owner.is_controller && !self.has_manual_owners);

@@ -18,8 +18,21 @@ pub(crate) fn release_of(key: &[u8]) -> Option<(&str, u64)> {
 
 /// True for a readable record that Helm has written in the middle of a run. Such a record blocks the next upgrade.
 pub(crate) fn is_unfinished(key: &[u8], value: &[u8]) -> bool {
-    release_of(key).is_some()
-        && ReadableValue::of(value).object().is_some_and(|record| is_at_work(text(record, "/metadata/labels/status")))
+    is_at_work(&status_of(key, value))
+}
+
+pub(crate) fn is_uninstalling(key: &[u8], value: &[u8]) -> bool {
+    status_of(key, value) == "uninstalling"
+}
+
+/// Empty for all but a readable record.
+fn status_of(key: &[u8], value: &[u8]) -> String {
+    let record = release_of(key).map(|_| ReadableValue::of(value));
+    record
+        .as_ref()
+        .and_then(ReadableValue::object)
+        .map_or("", |record| text(record, "/metadata/labels/status"))
+        .to_owned()
 }
 
 /// A record or an object of a release.
@@ -61,6 +74,10 @@ impl ChangeBatch {
     }
 
     /// An uninstall begins with an edit of the record, and every other run with a new record.
+    pub(crate) fn is_uninstall(&self) -> bool {
+        self.helm.is_some() && self.first().kind == WriteKind::Edit
+    }
+
     pub(super) fn begins_helm_run(&self) -> bool {
         let status = self.first().helm.as_ref().and_then(|part| part.status.as_deref());
         self.count == 1 && !self.has_deletion && status.is_some_and(|status| status.is_empty() || is_at_work(status))
@@ -72,7 +89,7 @@ impl ChangeBatch {
         let record = self.first();
         let status = entry.helm.as_ref()?.status.as_deref();
         let is_encrypted = record.helm.as_ref()?.status.as_deref()?.is_empty();
-        let is_uninstall = record.kind == WriteKind::Edit;
+        let is_uninstall = self.is_uninstall();
         let is_soon = self.reaches(entry.moment, PAUSE_MS);
         let is_same_tool = entry.tool == if is_encrypted { "helm" } else { &record.tool };
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use objects::keys::{DEFINITIONS, KubeRegistry, ObjectKey};
-use objects::{ReadableValue, escaped_line};
+use objects::keys::{DEFINITIONS, KubeRegistry, ObjectKey, resource_name};
+use objects::{ReadableValue, StoredValue, escaped_line};
 use storage::shell;
 
 use super::selection::containing;
@@ -98,18 +98,29 @@ impl TypedName<'_> {
         let mut known = client.known(containing(&registry, &format!("/{name}"))).await?;
         let mut named = Vec::new();
         while let Some(found) = known.next().await? {
-            named.extend(registry.parse(&found.key).is_some_and(|object| object.name == name).then_some(found.key));
+            if found.key.strip_suffix(name.as_bytes()).is_some_and(|rest| rest.ends_with(b"/")) {
+                named.push(found.key);
+            }
         }
         let mut found = Vec::new();
         let mut elsewhere = BTreeSet::new();
         for key in &named {
-            let Some(object) = registry.parse(key) else { continue };
+            let Some(object) = registry.parse(key).filter(|object| object.name == name) else { continue };
             match (has_type(client, &registry, object, kind).await?, self.reaches(&object)) {
                 (true, true) => found.push(key.clone()),
                 (true, false) => elsewhere.extend(object.namespace.map(str::to_owned)),
                 (false, _) => {}
             }
         }
+        if found.is_empty() {
+            found = self.by_value(client, &named, kind, name).await?;
+        }
+        // As for kubectl, a built-in type precedes a custom one.
+        let is_exact = |key: &Bytes| resource_name(registry.folder(key)) == kind;
+        if found.iter().any(is_exact) {
+            found.retain(is_exact);
+        }
+
         let searched = self.namespace().map_or("any namespace".to_owned(), |name| format!("the namespace {name}"));
         let hint = namespace_hint(&elsewhere);
         match found.as_slice() {
@@ -131,6 +142,29 @@ impl TypedName<'_> {
             }
             keys => Err(format!("{kind}/{name} has several meanings: {}", escaped_line(keys.join(&b", "[..]))).into()),
         }
+    }
+
+    /// The keys whose values are the object, where keys have another shape, as kcp's do.
+    async fn by_value(
+        &self,
+        client: &ApiClient,
+        keys: &[Bytes],
+        kind: &str,
+        name: &str,
+    ) -> Result<Vec<Bytes>, ClientError> {
+        let mut found = Vec::new();
+        for key in keys {
+            let has_type = |folder| ObjectKey { folder, namespace: None, name }.has_type(&kind.to_lowercase());
+            if str::from_utf8(key).is_ok_and(|key| key.split('/').rev().skip(2).any(has_type))
+                && let StoredValue::Object(object) = StoredValue::of(&client.last_value(key).await?)
+                && (object.namespace.is_empty() || self.namespace().is_none_or(|asked| asked == object.namespace))
+                && object.name == name
+                && KubeRegistry::folder_of(kind) == KubeRegistry::folder_of(&object.kind)
+            {
+                found.push(key.clone());
+            }
+        }
+        Ok(found)
     }
 
     /// `None` if no object anywhere has the type.

@@ -23,6 +23,20 @@ impl RevisionSet {
         RevisionSet(vec![RangeInclusive::new(first, last)])
     }
 
+    /// For revisions in order; `None` without any.
+    pub fn of(revisions: impl IntoIterator<Item = i64>) -> Option<RevisionSet> {
+        let mut revisions = revisions.into_iter();
+        let first = revisions.next()?;
+        let mut set = RevisionSet::span(first, first);
+        revisions.for_each(|revision| set.push(revision - 1, revision));
+        Some(set)
+    }
+
+    /// Overlapping ranges count twice.
+    pub(crate) fn count(&self) -> usize {
+        self.0.iter().map(|range| range.size_hint().0).fold(0, usize::saturating_add)
+    }
+
     /// Adds a revision. The last range grows if it ends at `previous`: nothing between the two matters.
     pub(crate) fn push(&mut self, previous: i64, revision: i64) {
         match self.0.last_mut() {

@@ -58,17 +58,32 @@ impl KeySelection {
 
     /// All objects.
     pub fn registry(registry: KubeRegistry) -> KeySelection {
-        KeySelection::containing(registry, "")
-    }
-
-    /// The objects whose keys contain a text.
-    pub(crate) fn containing(registry: KubeRegistry, text: &str) -> KeySelection {
-        let keys = containing(&registry, text);
+        let keys = containing(&registry, "");
         KeySelection::new(registry, keys)
     }
 
     pub fn namespace(registry: KubeRegistry, name: &str) -> KeySelection {
         KeySelection::key(registry.clone(), registry.key(NAMESPACES, name)).with_contents()
+    }
+
+    /// Another key of the same store.
+    pub fn of_key(&self, key: Bytes) -> KeySelection {
+        KeySelection { keys: one_key(key), container: None, spared: Arc::default(), ..self.clone() }
+    }
+
+    /// A namespace of the same cluster.
+    pub(crate) fn of_namespace(&self, name: &str) -> KeySelection {
+        self.of_key(self.registry.key(NAMESPACES, name)).with_contents()
+    }
+
+    /// The objects of the same cluster.
+    pub(crate) fn of_all_objects(&self) -> KeySelection {
+        KeySelection { keys: containing(&self.registry, ""), ..self.of_key(Bytes::new()) }
+    }
+
+    /// True if the keys were chosen as a namespace, a definition or a cluster.
+    pub(crate) fn has_only_objects(&self) -> bool {
+        self.container.is_some() || self.keys == containing(&self.registry, "")
     }
 
     /// Widens the key of a namespace or a definition to its objects.

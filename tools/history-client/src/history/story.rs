@@ -8,7 +8,7 @@ use objects::{FieldChange, ReadableValue, ValueChanges, escaped_json_line, escap
 use serde::Serialize;
 use serde_json::Value;
 
-use super::bookkeeping::{self, UNDO_MANAGER, undo_time};
+use super::bookkeeping::{self, UNDO_MANAGER};
 use super::facts::text;
 use crate::{pb, when};
 
@@ -103,8 +103,7 @@ impl ChangeStory {
             find_zero_fields(&mut changes, &before.value, &after.value);
         }
 
-        let undone = value.as_ref().and_then(undo_time);
-        if undone.is_some() && undone != old.as_ref().and_then(undo_time) {
+        if change.is_by_undo {
             changes.authors = vec![UNDO_MANAGER.to_owned()];
         }
         ChangeStory { change, verb, changes, old, value }

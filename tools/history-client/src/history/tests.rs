@@ -82,7 +82,8 @@ fn entries(changes: &str, selection: &KeySelection) -> Vec<BatchEntry> {
             "L" => ("leased", "leased"),
             _ => (old.as_str(), "-"),
         };
-        let change = pb::Change { key: key.into(), moment: Some(moment), ..change("", before, after) };
+        let is_by_undo = tool == "sternpost-undo";
+        let change = pb::Change { key: key.into(), moment: Some(moment), is_by_undo, ..change("", before, after) };
         let mut story = ChangeStory::new(change);
         story.changes.authors = vec![tool.to_owned()];
         entries.push(BatchEntry::of(&story, selection));
@@ -158,7 +159,7 @@ fn a_run_of_helm_lasts_as_long_as_its_record_says() {
 }
 
 #[test]
-fn plain_keys_share_a_batch_only_in_a_series_of_one_action_in_one_folder_without_interruption() {
+fn plain_keys_share_a_batch_only_in_a_series_of_one_action_that_nothing_else_in_their_folder_interrupts() {
     let series = |sign: &str, numbers: std::ops::Range<u8>| {
         Vec::from_iter(numbers.map(|nth| format!("1::{sign}://c/k{nth}"))).join(" ")
     };
@@ -168,7 +169,13 @@ fn plain_keys_share_a_batch_only_in_a_series_of_one_action_in_one_folder_without
         "1::~://c/a =::~://c/b 1::~://c/c =::~://c/d | 1..1 2..2",
         &format!("{first} {rest} | 1..10"),
         &format!("{} {} | 1..10 11..20", series("-", 0..10), series("+", 0..10)),
-        &format!("{first} 1::+://o/1 {rest} | 1..5 6..6 7..11"),
+        &format!("{first} 1::+://o/1 {rest} | 6..6 1..11"),
+        &format!("{first} 1::+://c/sub/1 {rest} | 6..6 1..5,7..11"),
+        &format!(
+            "{} | 1..19 2..20",
+            Vec::from_iter((0..10).map(|nth| format!("1::+://new/{nth} 1::-://old/{nth}"))).join(" ")
+        ),
+        "1:sternpost-undo:+://c/a =:sternpost-undo:+://c/b 1:sternpost-undo:+://c/c 1:sternpost-undo:-://c/d | 1..3",
         &format!("{first} 1::L://c/leader {rest} | 1..5 7..11"),
         &format!("1::~://c/a {first} 1::~://c/b {rest} 1::~://c/c | 1..1 2..6 7..7 8..12 13..13"),
         &format!("{first} 1::?://c/k77 {rest} | 1..5 6..6 7..11"),
@@ -182,11 +189,11 @@ fn no_batch_spans_two_clusters() {
     let store = everything().among(["/registry", "/t"].map(KubeRegistry::new).to_vec());
     let found = batches("1:apply:~:a 1:apply:~://t/configmaps/n/a 1::-:a =::-://t/configmaps/n/a =::-://u/a", &store);
     let expected = [
-        "1..1 --etcd-prefix /registry",
-        "2..2 --etcd-prefix /t",
-        "3..3 --etcd-prefix /registry",
-        "3..3 --etcd-prefix /t",
-        "3..3 --prefix /u/",
+        "1..1 -n n configmaps/a --etcd-prefix /registry",
+        "2..2 -n n configmaps/a --etcd-prefix /t",
+        "3..3 -n n configmaps/a --etcd-prefix /registry",
+        "3..3 -n n configmaps/a --etcd-prefix /t",
+        "3..3 /u/a",
     ];
     let commands = Vec::from_iter(found.iter().map(|batch| batch.command(&store, "").unwrap()));
     assert_eq!(commands, expected.map(|words| format!("sternpost undo {words}")));

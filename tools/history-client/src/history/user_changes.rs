@@ -30,8 +30,9 @@ impl ChangeStory {
         let pb::Change { key, before, after, before_is_corrupt, after_is_corrupt, .. } = &self.change;
         let registry = selection.registry_of(key);
         let folder = registry.folder(key);
-        let [old, new] = [(before, &self.old), (after, &self.value)]
-            .map(|(stored, value)| Some(ObjectFacts::of_readable(folder, &stored.as_ref()?.value, value.as_ref()?)));
+        let [old, new] = [(before, &self.old), (after, &self.value)].map(|(stored, value)| {
+            Some(ObjectFacts::of_readable(folder, &stored.as_ref()?.value, value.as_ref()?).at(key))
+        });
         if old.as_ref().is_some_and(|old| old.is_terminating) {
             return false;
         }
@@ -42,7 +43,8 @@ impl ChangeStory {
         if is_update && is_object && !(self.is_edit() || *before_is_corrupt || *after_is_corrupt) {
             return false;
         }
-        let is_manual = is_update && are_manual(&self.changes.authors) && !selection.is_ephemeral(key);
+        let is_ephemeral = selection.is_ephemeral(key) || new.as_ref().is_some_and(|new| new.ephemeral.is_some());
+        let is_manual = is_update && are_manual(&self.changes.authors) && !is_ephemeral;
         if is_manual || selection.names(key) {
             return true;
         }

@@ -90,7 +90,7 @@ async fn read_if_gone(
     key: &Bytes,
 ) -> Result<Option<GoneClaim>, Status> {
     let Some(last) = last_change(client, key, scope.now).await? else { return Ok(None) };
-    let before = match client.get(key.clone(), workload.valid_at).await {
+    let before = match client.get(key.clone(), workload.as_of).await {
         Err(refusal) if status::oldest_retained_in(&refusal).is_some() => None,
         found => found?,
     };
@@ -105,7 +105,7 @@ async fn read_if_gone(
         return Ok(None);
     }
 
-    let moment = Some(pb::Moment { revision: workload.valid_at + 1, time_ms: 0 });
+    let moment = Some(pb::Moment { revision: workload.as_of + 1, time_ms: 0 });
     Ok(Some(GoneClaim {
         workload: workload.key.clone(),
         claim: pb::Change { key: key.clone(), before, after: last.after, moment, ..Default::default() },

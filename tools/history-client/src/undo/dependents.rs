@@ -1,258 +1,404 @@
-//! Finds the objects outside the selection that were deleted with an owner, a namespace or a definition that returns.
+//! Completes the deletions of an undo: adds the writes that began them, and the deletions that followed from them.
+//!
+//! Only proof counts. A namespace or a definition takes its objects until it is gone. An owner takes the objects that name
+//! it until it lives again. An object that may belong, but cannot be read, gets a warning and is never written.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
+use std::mem::take;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use rpc_wire::status;
 
-use super::findings::{self, KeyFinding};
-use super::left_out::LeftOutReason;
-use super::opaque;
+use super::deletion::{KeyDeletion, LastWrites, SPAN_MS, marked_at};
+use super::late_rollouts::workloads_of;
 use super::scope::Dependents;
-use crate::history::facts::{ActionKind, ObjectFacts, OwnerLink, contains_data};
-use crate::{ApiClient, ClientError, KeySelection, UndoKind, UndoPlan, UndoScope, one_key, pb};
+use super::{findings, opaque, strays};
+use crate::client::READS_AT_ONCE;
+use crate::history::facts::{contains_data, has_status};
+use crate::history::helm_records::release_of;
+use crate::{ApiClient, ClientError, KeySelection, RevisionSet, SuggestedRetry, UndoKind, UndoPlan, UndoScope, pb};
 
 const WITHOUT_IT: &str = "its owner comes back without it: undo this key too, or name the owner as TYPE/NAME";
-const MAYBE_WITHOUT_IT: &str = "it cannot be read, and its owner may come back without it: undo this key too";
+const MAY_BELONG: &str = "it cannot be read, and may have been deleted with an owner that returns; it stays deleted";
+const UNCHECKED: &str = "the dependents of deleted objects are not checked: that needs the right to read all objects";
 
-/// Adds actions or warnings.
-pub(super) async fn add(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), ClientError> {
-    if scope.kind != UndoKind::Changes {
-        return add_unselected(client, scope, plan, Vec::new()).await;
-    }
+/// Returns the scope with all changes that belong to its chosen deletions.
+pub(super) async fn complete(
+    client: &ApiClient,
+    scope: &UndoScope,
+    plan: &mut UndoPlan,
+) -> Result<UndoScope, ClientError> {
+    // An object that the chosen changes have also created does not return.
+    let returns = |deletion: &&KeyDeletion| !scope.changes.has(&deletion.key, deletion.created);
+    let roots = Vec::from_iter(scope.changes.deletions.iter().filter(returns).cloned());
+    let Some(first) = roots.first() else { return Ok(scope.clone()) };
 
-    add_to_revived(client, scope, plan).await?;
-    add_to_living_containers(client, scope, plan).await
+    let mut search = DependentSearch::new(client, scope, plan, &first.key).await?;
+    search.follow(roots).await?;
+    let mut scope = search.scope;
+    scope.to = scope.changes.span().map_or(scope.to, |(first, _)| scope.to.min(first - 1));
+    Ok(scope)
 }
 
-async fn add_to_revived(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), ClientError> {
-    // Chosen changes include no deletion by a controller, so the selection covers no dependent.
-    let alone = |key: &Bytes| KeySelection::key(scope.selection.registry.clone(), key.clone());
-    let revived = Vec::from_iter(plan.actions.iter().filter(|action| action.revives.is_some()));
-    let Some(selection) = revived.first().map(|action| alone(&action.key)) else { return Ok(()) };
-    let contents = revived.iter().map(|action| alone(&action.key).with_contents());
-    let containers = contents.filter(|keys| !keys.is_one_key()).collect();
-    let to = revived.iter().map(|action| action.as_of).min().unwrap_or(scope.to);
-    add_unselected(client, &UndoScope { selection, to, kind: UndoKind::Deletions, ..scope.clone() }, plan, containers)
-        .await
-}
-
-/// A namespace whose deletion is chosen may live again, without its objects: a tool has made it, or an undo has stopped it.
-async fn add_to_living_containers(
+/// For an undo to a moment: adds the dependents of the objects that return, as they were then.
+pub(super) async fn add_at_moment(
     client: &ApiClient,
     scope: &UndoScope,
     plan: &mut UndoPlan,
 ) -> Result<(), ClientError> {
-    for (key, revisions) in scope.changes.0.iter().filter(|(key, _)| scope.selection.is_container(key)) {
-        let is_revived = plan.actions.iter().any(|action| action.key == key && action.revives.is_some());
-        let around = revisions.first().map(|first| first - 1).into_iter().chain(revisions.iter().copied());
-        let versions: Vec<_> = around.map(|revision| (key.clone(), revision)).collect();
-        let lived =
-            client.read_each(&versions, |kv| kv.version > 0 && !ObjectFacts::of(&kv.value).is_terminating).await?;
-        // At position 0 it had not existed before the chosen changes.
-        let began = lived.iter().position(|lived| !lived).filter(|nth| *nth > 0).and_then(|nth| versions.get(nth));
-        let Some((_, began)) = began else { continue };
-        if is_revived || scope.dependents == Dependents::Unchecked {
-            continue;
+    let mut roots = Vec::new();
+    for action in plan.actions.iter().filter(|action| action.revives.is_some() && action.facts.is_of_apiserver()) {
+        let mut facts = Box::new(action.facts.clone());
+        facts.uid.clone_from(&action.uid);
+        let root = KeyDeletion {
+            key: action.key.clone(),
+            began: action.as_of + 1,
+            facts: Some(facts),
+            ..KeyDeletion::default()
+        };
+        if !scope.selection.has_all_dependents() || root.is_namespace(&scope.selection) {
+            roots.push(root);
         }
-
-        let end = deletion_end(client, key, *began, scope.now).await?;
-        let selection = KeySelection::key(scope.selection.registry.clone(), key.clone());
-        let contents = selection.clone().with_contents();
-        let deletions = UndoScope { selection, to: began - 1, kind: UndoKind::Deletions, ..scope.clone() };
-        let mut seen = plan.keys();
-        seen.extend(scope.changes.keys().cloned());
-        add_contents(client, deletions, plan, &contents, end, &mut seen).await?;
     }
-    Ok(())
-}
+    let Some(first) = roots.first() else { return Ok(()) };
 
-/// The revision at which a deletion that had begun ended, or `now`.
-async fn deletion_end(client: &ApiClient, key: &Bytes, began: i64, now: i64) -> Result<i64, ClientError> {
-    let ends = client.deletions(&one_key(key.clone()), began, now).await?.all().await?;
-    Ok(ends.first().and_then(|deletion| deletion.moment).map_or(now, |moment| moment.revision))
-}
+    let nearby = nearby(&scope.selection, &roots);
+    let mut search = DependentSearch::new(client, scope, plan, &first.key).await?;
+    search.follow(roots).await?;
+    let found = search.scope.changes;
+    plan.left_out.extend(found.left_out.clone());
+    if found.count() == 0 {
+        return Ok(());
+    }
 
-/// Adds the missing objects of a namespace or a definition that were deleted up to a revision.
-async fn add_contents(
-    client: &ApiClient,
-    scope: UndoScope,
-    plan: &mut UndoPlan,
-    contents: &KeySelection,
-    upto: i64,
-    seen: &mut HashSet<Bytes>,
-) -> Result<(), ClientError> {
-    let scope = UndoScope { changed: false, delete_new: false, ..scope };
+    let missing = UndoScope { changed: false, delete_new: false, ..scope.clone() };
     let spared = (plan.spared_changed, plan.spared_new);
-    findings::each(client, &scope, contents, |finding| {
-        let is_later =
-            matches!(&finding, KeyFinding::Change(change) if change.moment.is_some_and(|at| at.revision > upto));
-        if !is_later && !scope.selection.covers(finding.key()) && seen.insert(finding.key().clone()) {
-            plan.add_finding(&scope, finding);
+    let mut add = |finding: findings::KeyFinding| {
+        if found.keys.contains_key(finding.key()) {
+            plan.add_finding(&missing, finding);
         }
-    })
-    .await?;
+    };
+    findings::each_difference(client, &missing, &nearby, &mut add).await?;
     (plan.spared_changed, plan.spared_new) = spared;
     Ok(())
 }
 
-/// `containers` are namespaces and definitions that return with their objects.
-async fn add_unselected(
-    client: &ApiClient,
-    scope: &UndoScope,
-    plan: &mut UndoPlan,
-    mut containers: Vec<KeySelection>,
-) -> Result<(), ClientError> {
-    let registry = &scope.selection.registry;
-    let revived = plan.actions.iter().filter(|action| action.revives.is_some() && action.facts.is_of_apiserver());
-    let namespaces: HashSet<_> = revived.filter_map(|action| Some(registry.parse(&action.key)?.namespace)).collect();
-    if namespaces.is_empty() || scope.dependents == Dependents::Unchecked || scope.selection.has_all_dependents() {
-        return Ok(());
+/// An owner in a namespace has dependents only there.
+fn nearby(selection: &KeySelection, roots: &[KeyDeletion]) -> KeySelection {
+    let namespace_of = |root| selection.registry.parse(root).and_then(|object| object.namespace);
+    match Vec::from_iter(HashSet::<_>::from_iter(roots.iter().map(|root| namespace_of(&root.key)))).as_slice() {
+        [Some(namespace)] => selection.of_namespace(namespace),
+        _ => selection.of_all_objects(),
     }
-    // An owner in a namespace has dependents only there.
-    let common = match Vec::from_iter(namespaces).as_slice() {
-        [Some(namespace)] => format!("/{namespace}/"),
-        _ => String::new(),
-    };
-    let nearby = KeySelection::containing(registry.clone(), &common);
-    let LostObjects { mut by_owner, links, opaque: mut unreadable } =
-        match lost_objects(client, scope, &nearby, plan).await {
-            Err(ClientError::Refused(refusal)) if status::denies_permission(&refusal) => {
-                let warning = "its dependents are not checked: that needs the right to read all objects";
-                plan.warnings.push((scope.selection.keys.key.clone(), warning.to_owned()));
-                return Ok(());
+}
+
+struct DependentSearch<'a> {
+    client: &'a ApiClient,
+    /// It gains the changes that are found.
+    scope: UndoScope,
+    plan: &'a mut UndoPlan,
+    /// No change up to this revision can be reversed.
+    floor: i64,
+    /// The deletions since the first chosen one began, and their indices by each possible cause.
+    later: Vec<KeyDeletion>,
+    by_cause: HashMap<DeletionCause, Vec<usize>>,
+    /// The first and the last revision of the deletions of namespaces and definitions.
+    teardowns: HashMap<Bytes, (i64, i64)>,
+    /// By namespace, the first revision and the last time at which a possible owner went. `None` is for all namespaces.
+    owners_went: HashMap<Option<String>, (i64, u64)>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+enum DeletionCause {
+    /// A namespace, a definition, or the workload that an opaque rollout is named after.
+    Key(Bytes),
+    /// By name, because an opaque owner hides its uid.
+    Owner(String),
+}
+
+impl<'a> DependentSearch<'a> {
+    async fn new(
+        client: &'a ApiClient,
+        scope: &UndoScope,
+        plan: &'a mut UndoPlan,
+        key: &Bytes,
+    ) -> Result<Self, ClientError> {
+        Ok(DependentSearch {
+            client,
+            scope: scope.clone(),
+            plan,
+            floor: client.floor_of(key).await?,
+            later: Vec::new(),
+            by_cause: HashMap::new(),
+            teardowns: HashMap::new(),
+            owners_went: HashMap::new(),
+        })
+    }
+
+    async fn follow(&mut self, mut wave: Vec<KeyDeletion>) -> Result<(), ClientError> {
+        let mut seen = HashSet::new();
+        let mut is_first = true;
+        while !wave.is_empty() {
+            wave.retain(|it| !self.scope.except.contains(&it.key) && seen.insert((it.key.clone(), it.began)));
+            // The deletion of a namespace or a definition tells when those of its objects began.
+            let is_container = |deletion: &KeyDeletion| self.scope.selection.is_container(&deletion.key);
+            let (containers, others): (Vec<_>, Vec<_>) = wave.into_iter().partition(is_container);
+            let mut causes = self.choose(containers).await?;
+            for container in &causes {
+                let (ended, _) = container.end(self.client, self.scope.now).await?;
+                self.teardowns.insert(container.key.clone(), (container.began, ended));
             }
-            found => found?,
-        };
+            causes.extend(self.choose(others).await?);
 
-    opaque::identify_owners(registry, &mut plan.actions, &links);
-    let revived = plan.actions.iter().filter(|action| action.revives.is_some() && !action.uid.is_empty());
-    let revived = revived.filter(|action| by_owner.contains_key(&action.uid));
-    let mut owners: Vec<String> = revived.map(|action| action.uid.clone()).collect();
-    let doubtful =
-        opaque::possible_dependents(client, scope, &nearby, plan, unreadable.keys().cloned().collect()).await?;
+            if take(&mut is_first) {
+                self.read_later(&causes).await?;
+            }
+            wave = Vec::new();
+            for cause in &causes {
+                wave.extend(self.effects_of(cause).await?);
+            }
+        }
+        self.warn_of_unreadable();
+        Ok(())
+    }
 
-    let mut seen: HashSet<Bytes> = scope.changes.keys().cloned().collect();
-    while let Some(owner) = owners.pop() {
-        for LostObject { change, uid, is_replaced } in by_owner.remove(&owner).unwrap_or_default() {
-            if !seen.insert(change.key.clone()) {
+    /// Names the opaque objects that went soon after a possible owner, each with its own undo.
+    fn warn_of_unreadable(&mut self) {
+        let UndoScope { selection, kind, changes, except, .. } = &self.scope;
+        let mut without_value = 0;
+        for other in self.later.iter().filter(|other| !other.is_made_again && other.upkeep(selection).is_none()) {
+            let (Some(object), Some(facts)) = (selection.registry.parse(&other.key), &other.facts) else { continue };
+            let is_settled = changes.keys.contains_key(&other.key)
+                || except.contains(&other.key)
+                || (*kind == UndoKind::Moment && selection.covers(&other.key));
+            let places = [object.namespace.map(str::to_owned), None];
+            let mut owners = places.iter().filter_map(|place| self.owners_went.get(place));
+            let is_near = owners.any(|(began, went_ms)| {
+                other.began >= *began && other.moment.time_ms <= went_ms.saturating_add(SPAN_MS)
+            });
+            if !facts.is_opaque || facts.may_be_routine(object.folder) || is_settled || !is_near {
                 continue;
             }
-            owners.extend((!is_replaced).then_some(uid));
-            let contents = KeySelection::key(registry.clone(), change.key.clone()).with_contents();
-            let is_container = !contents.is_one_key();
-            let folder = registry.folder(&change.key);
-            match (is_replaced, scope.dependents) {
-                (false, Dependents::Restore) => {
-                    containers.extend(is_container.then_some(contents));
-                    plan.add(scope, change);
-                }
-                _ if !is_container && !contains_data(folder) => {}
-                (true, _) => {
-                    let why = ObjectFacts::of(&change.before.unwrap_or_default().value).replacement(folder);
-                    plan.left_out.push((change.key, why));
-                }
-                (false, _) => plan.warnings.push((change.key, WITHOUT_IT.to_owned())),
+
+            if other.lacks_value {
+                without_value += 1;
+            } else {
+                self.plan.warnings.push((other.key.clone(), MAY_BELONG.to_owned()));
+                self.plan.further.extend(SuggestedRetry::of_key(
+                    selection,
+                    &other.key,
+                    RevisionSet::span(other.began, other.began),
+                ));
             }
+        }
+        if without_value > 0 {
+            self.plan
+                .notes
+                .push(format!("{without_value} more deleted nearby may be dependents, but have no kept value"));
         }
     }
 
-    // The objects in a namespace or of a definition do not name it as their owner.
-    for contents in containers {
-        // What was deleted before a chosen deletion began, or in a later life, is no part of it.
-        let chosen =
-            plan.actions.iter().find(|action| action.reverses.is_some() && Some(&action.key) == contents.named_key());
-        let to = chosen.map_or(scope.to, |action| action.as_of);
-        let now = match chosen.filter(|action| action.guard == 0) {
-            Some(gone) => deletion_end(client, &gone.key, to + 1, scope.now).await?,
-            None => scope.now,
+    /// Chooses each deletion from its beginning. Returns those that are not withheld.
+    async fn choose(&mut self, mut deletions: Vec<KeyDeletion>) -> Result<Vec<KeyDeletion>, ClientError> {
+        // Helm marks only the newest record of a release.
+        let mut newest_records = HashMap::<String, u64>::new();
+        for (release, number) in deletions.iter().filter_map(|deletion| release_of(&deletion.key)) {
+            let newest = newest_records.entry(release.to_owned()).or_default();
+            *newest = number.max(*newest);
+        }
+        let is_superseded = |key: &Bytes| release_of(key).is_some_and(|(it, nth)| newest_records.get(it) != Some(&nth));
+
+        for some in deletions.chunks_mut(READS_AT_ONCE) {
+            let searches = some.iter().map(|deletion| self.start_of(deletion, is_superseded(&deletion.key)));
+            let starts = try_join_all(Vec::from_iter(searches)).await?;
+            some.iter_mut().zip(starts).for_each(|(deletion, start)| self.begin(deletion, start));
+        }
+        deletions.retain(|deletion| !self.scope.changes.unknown_starts.contains_key(&deletion.key));
+        Ok(deletions)
+    }
+
+    async fn start_of(&self, deletion: &KeyDeletion, is_superseded: bool) -> Result<DeletionStart, ClientError> {
+        let UndoScope { selection, kind, changes, force, .. } = &self.scope;
+        if *kind == UndoKind::Moment {
+            return Ok(DeletionStart::At(self.scope.to + 1));
+        }
+        if deletion.has_mark {
+            let began = marked_at(self.client, &deletion.key, deletion.began, self.floor).await?;
+            return Ok(DeletionStart::At(began.unwrap_or(deletion.began)));
+        }
+        if deletion.is_uninstalled {
+            return Ok(DeletionStart::Writes(deletion.uninstall_writes(self.client, self.floor).await?));
+        }
+        if !deletion.is_opaque() || is_superseded {
+            return Ok(DeletionStart::At(deletion.began));
+        }
+
+        let containers = selection.containers_of(&deletion.key);
+        let mut teardowns = containers.iter().filter_map(|key| self.teardowns.get(key));
+        if let Some((began, _)) = teardowns.find(|(began, ended)| (*began..=*ended).contains(&deletion.began)) {
+            return Ok(DeletionStart::Writes(deletion.writes_after(self.client, *began).await?));
+        }
+        // The user may have chosen the writes before the deletion too.
+        if changes.has(&deletion.key, deletion.written) {
+            let chosen = changes.keys.get(&deletion.key).into_iter().flat_map(|chosen| &chosen.revisions);
+            return Ok(DeletionStart::Writes(
+                chosen.copied().filter(|revision| *revision > deletion.created).collect(),
+            ));
+        }
+
+        let LastWrites { moments, are_likely } = deletion.last_writes(self.client, selection, self.floor).await?;
+        Ok(match moments.last().zip(moments.first()) {
+            _ if are_likely && (*force || deletion.always_has_mark(selection)) => DeletionStart::Guess(moments),
+            Some((first, last)) if !force => DeletionStart::Unknown(RevisionSet::span(first.revision, last.revision)),
+            _ => DeletionStart::At(deletion.began),
+        })
+    }
+
+    fn begin(&mut self, deletion: &mut KeyDeletion, start: DeletionStart) {
+        // An undo to a moment has its first objects already.
+        if deletion.moment.revision == 0 {
+            return;
+        }
+        let changes = Arc::make_mut(&mut self.scope.changes);
+        let key = deletion.key.clone();
+        let chosen = changes.imply(&key, deletion.moment.revision);
+        let writes = match start {
+            // The later writes of a terminating object are no changes. An edit among them is a conflict.
+            DeletionStart::At(began) => {
+                chosen.revisions.retain(|revision| *revision != deletion.moment.revision);
+                vec![began]
+            }
+            DeletionStart::Writes(writes) => writes,
+            DeletionStart::Guess(writes) => {
+                changes.guessed_starts.extend(deletion.guess_warning(&writes).map(|text| (key.clone(), text)));
+                writes.iter().map(|write| write.revision).collect()
+            }
+            DeletionStart::Unknown(writes) => {
+                changes.unknown_starts.insert(key.clone(), writes);
+                Vec::new()
+            }
         };
-        add_contents(client, UndoScope { to, now, ..scope.clone() }, plan, &contents, now, &mut seen).await?;
-    }
-
-    for (key, change) in
-        doubtful.iter().filter(|key| !seen.contains(*key)).filter_map(|key| unreadable.remove_entry(key))
-    {
-        plan.add_possible_dependent(scope, key, change);
-    }
-    Ok(())
-}
-
-impl UndoPlan {
-    /// For an opaque object that was deleted at about the time of one that comes back.
-    pub(super) fn add_possible_dependent(&mut self, scope: &UndoScope, key: Bytes, change: pb::Change) {
-        let has_data = contains_data(scope.selection.registry.folder(&key));
-        match scope.dependents {
-            Dependents::Restore if scope.force => self.add(scope, change),
-            Dependents::Restore => self.left_out.push((key, LeftOutReason::MayBeDependent)),
-            _ if has_data => self.warnings.push((key, MAYBE_WITHOUT_IT.to_owned())),
-            _ => {}
+        for revision in writes {
+            changes.imply(&key, revision);
+            deletion.began = deletion.began.min(revision);
         }
     }
-}
 
-/// An object that is deleted or terminating, and that no controller makes again without loss.
-#[derive(Clone)]
-struct LostObject {
-    change: pb::Change,
-    uid: String,
-    /// Another object has its key now.
-    is_replaced: bool,
-}
-
-/// The lost objects outside the selection.
-#[derive(Default)]
-struct LostObjects {
-    /// The readable ones, by the uids of their owners.
-    by_owner: HashMap<String, Vec<LostObject>>,
-    /// Their keys, each with an owner.
-    links: Vec<(Bytes, OwnerLink)>,
-    /// The missing ones whose owners cannot be read.
-    opaque: BTreeMap<Bytes, pb::Change>,
-}
-
-/// Warns of data whose values are not kept.
-async fn lost_objects(
-    client: &ApiClient,
-    scope: &UndoScope,
-    nearby: &KeySelection,
-    plan: &mut UndoPlan,
-) -> Result<LostObjects, ClientError> {
-    let mut lost = LostObjects::default();
-    findings::each(client, scope, nearby, |finding| match finding {
-        _ if scope.selection.covers(finding.key()) => {}
-        KeyFinding::Change(change) => lost.add_if_lost(scope, *change),
-        KeyFinding::Lost(key, why) if contains_data(nearby.registry.folder(&key)) => {
-            plan.warnings.push((key, format!("it may be a dependent, but {why}")));
-        }
-        _ => {}
-    })
-    .await?;
-    Ok(lost)
-}
-
-impl LostObjects {
-    fn add_if_lost(&mut self, scope: &UndoScope, change: pb::Change) {
-        let Some(before) = &change.before else { return };
-        let folder = scope.selection.registry.folder(&change.key);
-        let old = ObjectFacts::in_folder(folder, &before.value);
-        if old.why_left_out(folder, ActionKind::Revive).is_some() {
-            return;
-        }
-        if old.is_opaque && change.after.is_none() {
-            self.opaque.insert(change.key.clone(), change);
-            return;
+    /// Reads the deletions that may follow from these. A user who may not read all objects gets those of the selection.
+    async fn read_later(&mut self, causes: &[KeyDeletion]) -> Result<(), ClientError> {
+        let Some(since) = causes.iter().map(|cause| cause.began - 1).min() else { return Ok(()) };
+        let UndoScope { selection, kind, now, .. } = &self.scope;
+        if *kind == UndoKind::Moment && selection.has_all_dependents() {
+            return Ok(());
         }
 
-        let new = change.after.as_ref().map(|kv| ObjectFacts::of(&kv.value));
-        let is_same_life = change.after.as_ref().is_some_and(|kv| kv.create_revision == before.create_revision);
-        let is_replaced = !is_same_life && new.as_ref().is_some_and(|new| new.uid != old.uid);
-        if is_replaced || new.is_none_or(|new| new.is_terminating) {
-            let lost = LostObject { change, uid: old.uid.clone(), is_replaced };
-            for owner in old.owners {
-                self.by_owner.entry(owner.uid.clone()).or_default().push(lost.clone());
-                self.links.push((lost.change.key.clone(), owner));
+        // The search for terminating objects passes all keys, so that of a namespace stays within it.
+        let wide = nearby(selection, causes);
+        let homes = causes.iter().map(|cause| selection.registry.parse(&cause.key).and_then(|it| it.own_namespace()));
+        let narrow = match Vec::from_iter(HashSet::<_>::from_iter(homes)).as_slice() {
+            [Some(namespace)] => selection.of_namespace(namespace),
+            _ => wide.clone(),
+        };
+        match KeyDeletion::ended(self.client, &wide, since, *now).await {
+            Err(ClientError::Refused(refusal)) if status::denies_permission(&refusal) => {
+                self.plan.notes.push(UNCHECKED.to_owned());
+                return Ok(());
+            }
+            ended => self.later = ended?,
+        }
+        self.later.extend(KeyDeletion::running(self.client, &narrow, since, *now).await?);
+
+        for (nth, deletion) in self.later.iter().enumerate() {
+            let Some(facts) = &deletion.facts else { continue };
+            let mut causes = Vec::from_iter(selection.containers_of(&deletion.key).into_iter().map(DeletionCause::Key));
+            causes.extend(facts.owners.iter().map(|owner| DeletionCause::Owner(owner.name.clone())));
+            if facts.is_opaque {
+                causes.extend(workloads_of(&selection.registry, &deletion.key).into_iter().map(DeletionCause::Key));
+            }
+            for cause in causes {
+                self.by_cause.entry(cause).or_default().push(nth);
             }
         }
+        Ok(())
     }
+
+    /// The deletions that followed from one, as far as the undo takes them back.
+    async fn effects_of(&mut self, cause: &KeyDeletion) -> Result<Vec<KeyDeletion>, ClientError> {
+        let UndoScope { selection, kind, dependents, changes, now, .. } = &self.scope;
+        let registry = &selection.registry;
+        let (Some(object), Some(facts)) = (registry.parse(&cause.key), &cause.facts) else { return Ok(Vec::new()) };
+        let takes_all = *dependents == Dependents::Restore;
+        let with_cause = |cause| self.by_cause.get(&cause).into_iter().flatten().filter_map(|nth| self.later.get(*nth));
+
+        let is_owned = |it: &&KeyDeletion| {
+            let mut links = it.facts.iter().flat_map(|facts| &facts.owners);
+            links.any(|link| {
+                link.uid == facts.uid || (facts.is_opaque && opaque::is_owner(registry, &cause.key, &it.key, link))
+            })
+        };
+        let contents = Vec::from_iter(with_cause(DeletionCause::Key(cause.key.clone())));
+        let owned = Vec::from_iter(with_cause(DeletionCause::Owner(object.name.to_owned())).filter(is_owned));
+        let is_namespace = cause.is_namespace(selection) && (takes_all || selection.has_all_dependents());
+        let (ended, last_absent) = if contents.is_empty() && owned.is_empty() && !is_namespace {
+            (cause.moment.revision, *now)
+        } else {
+            cause.end(self.client, *now).await?
+        };
+        if is_namespace {
+            strays::name_elsewhere(self.client, &self.scope, self.plan, cause, ended).await?;
+        }
+
+        // Any object could own another. In practice Secrets and ConfigMaps do not, nor does a cluster-wide built-in type.
+        let is_custom = object.definition().is_some() && !selection.is_container(&cause.key);
+        if has_status(object.folder) && (object.namespace.is_some() || is_custom) {
+            let went_ms = if cause.moment.time_ms == 0 { u64::MAX } else { cause.moment.time_ms };
+            let went = self.owners_went.entry(object.namespace.map(str::to_owned)).or_insert((cause.began, went_ms));
+            *went = (went.0.min(cause.began), went.1.max(went_ms));
+        }
+
+        let contents_end = if selection.is_container(&cause.key) { ended } else { last_absent };
+        let all =
+            contents.into_iter().map(|it| (it, contents_end)).chain(owned.into_iter().map(|it| (it, last_absent)));
+        let mut effects = Vec::new();
+        let mut left_out = Vec::new();
+        for (effect, end) in all.filter(|(effect, _)| effect.began >= cause.began) {
+            let is_covered = selection.covers(&effect.key);
+            if changes.has(&effect.key, effect.began) || (is_covered && *kind == UndoKind::Moment) {
+                continue;
+            }
+            if let Some(why) = effect.upkeep(selection) {
+                if effect.began <= end && !effect.is_made_again {
+                    left_out.push((effect.key.clone(), why));
+                }
+                continue;
+            }
+
+            let mut effect = effect.clone();
+            effect.find_mark(self.client, self.floor).await?;
+            if !(cause.began..=end).contains(&effect.began) {
+                continue;
+            }
+            if takes_all || is_covered {
+                effects.push(effect);
+            } else if contains_data(registry.folder(&effect.key)) || selection.is_container(&effect.key) {
+                self.plan.warnings.push((effect.key, WITHOUT_IT.to_owned()));
+            }
+        }
+        Arc::make_mut(&mut self.scope.changes).left_out.extend(left_out);
+        Ok(effects)
+    }
+}
+
+/// How a deletion began.
+enum DeletionStart {
+    /// With this revision, which removed the key or set a readable mark.
+    At(i64),
+    /// With these writes before the removal.
+    Writes(Vec<i64>),
+    /// Probably with these.
+    Guess(Vec<pb::Moment>),
+    /// With these writes, or after them.
+    Unknown(RevisionSet),
 }

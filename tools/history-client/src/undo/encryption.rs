@@ -12,7 +12,7 @@ use tonic::Status;
 
 use super::key_action::KeyAction;
 use super::left_out::LeftOutReason;
-use crate::client::{if_permitted, is_cheaper_in_order};
+use crate::client::{changes_request, if_permitted};
 use crate::history::selection::with_prefix;
 use crate::{ApiClient, KubeRegistry, UndoScope, pb};
 
@@ -81,16 +81,8 @@ impl ResourceKeys {
 
     /// Reads the latest changes, and living values only until they confirm every planned key.
     async fn read_living(&mut self, client: &ApiClient, keys: pb::Keys, scope: &UndoScope) -> Result<(), Status> {
-        let latest = pb::VersionsRequest {
-            in_order: is_cheaper_in_order(&keys, scope.to + 1, scope.now),
-            keys: Some(keys.clone()),
-            from: scope.to + 1,
-            upto: scope.now,
-            limit: LATEST_CHANGES,
-            newest_first: true,
-            marks_corrupt: true,
-            ..Default::default()
-        };
+        let all = changes_request(&keys, scope.to + 1, scope.now);
+        let latest = pb::VersionsRequest { limit: LATEST_CHANGES, newest_first: true, ..all };
         let mut changes = client.versions(latest).await?;
         while let Some(change) = changes.next().await? {
             // A deleted value may show a rotation too.

@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
+use rpc_wire::pb::mvccpb::KeyValue;
 
+use super::chosen::ChosenKey;
+use super::deletion::marked_at;
 use super::left_out::{LeftOutReason, LossReason};
-use super::{gaps, last_values, reversal};
+use super::{gaps, reversal};
 use crate::client::detached;
-use crate::history::facts::{ActionKind, ObjectFacts};
-use crate::{ApiClient, ClientError, KeySelection, UndoKind, UndoScope, pb};
+use crate::history::facts::{ActionKind, ObjectFacts, is_made_again};
+use crate::{ApiClient, ClientError, KeySelection, UndoScope, pb};
 
 /// What the history says about one key.
 pub(super) enum KeyFinding {
@@ -27,28 +30,16 @@ impl KeyFinding {
     }
 }
 
-/// Visits each key of `selection` at most once. That may be another selection than the scope's.
-pub(super) async fn each(
-    client: &ApiClient,
-    scope: &UndoScope,
-    selection: &KeySelection,
-    mut visit: impl FnMut(KeyFinding),
-) -> Result<(), ClientError> {
-    match scope.kind {
-        UndoKind::Changes => reversal::each(client, scope, &mut visit).await,
-        UndoKind::Deletions => last_values::each(client, scope, selection, &mut visit).await,
-        UndoKind::Moment => each_difference(client, scope, selection, &mut visit).await,
-    }
-}
-
-async fn each_difference(
+/// Visits each key of `selection` that was written since the moment. That may be another selection than the scope's.
+pub(super) async fn each_difference(
     client: &ApiClient,
     scope: &UndoScope,
     selection: &KeySelection,
     visit: &mut impl FnMut(KeyFinding),
 ) -> Result<(), ClientError> {
-    let gaps = gaps::hiding(client, scope, selection).await?;
-    let may_hide_keys = scope.to < scope.now && selection.notable_gaps(&gaps, scope.to).next().is_some();
+    let gaps = gaps::of_moment(client, scope, selection).await?;
+    let may_hide_keys = scope.to < scope.now && !gaps.is_empty();
+    let mut terminating = Vec::new();
     let mut seen = HashSet::new();
     let mut differences = client.differences_past_corruption(&selection.keys, scope.to, scope.now).await?;
     while let Some(change) = differences.next().await? {
@@ -60,7 +51,14 @@ async fn each_difference(
             seen.insert(key.clone());
         }
         if !change.before_is_corrupt && !change.after_is_corrupt {
-            visit(KeyFinding::Change(Box::new(change)));
+            let is_terminating = |kv: &KeyValue| ObjectFacts::of(&kv.value).is_terminating;
+            let was_going =
+                change.before.as_ref().is_some_and(is_terminating) && change.after.iter().all(is_terminating);
+            if was_going && !is_made_again(selection.registry.folder(&key)) {
+                terminating.push(key);
+            } else {
+                visit(KeyFinding::Change(Box::new(change)));
+            }
             continue;
         }
         let is_wanted = if change.before.is_some() { scope.changed } else { scope.delete_new };
@@ -69,8 +67,24 @@ async fn each_difference(
         }
     }
 
+    // An object that was terminating then returns as it was before.
+    for key in terminating {
+        let floor = client.floor_of(&key).await?;
+        visit(if let Some(began) = marked_at(client, &key, scope.to, floor).await? {
+            reversal::reverse_key(client, scope, &key, &ChosenKey { revisions: vec![began], is_implied: false }).await?
+        } else {
+            let [before, after] = [client.get(key.clone(), scope.to).await?, client.get(key.clone(), scope.now).await?];
+            KeyFinding::Change(Box::new(pb::Change { key, before, after, ..Default::default() }))
+        });
+    }
+
     if may_hide_keys {
-        hidden_keys(client, scope, selection, &seen).await?.into_values().for_each(visit);
+        let hidden = hidden_keys(client, scope, selection, &seen).await?;
+        let unnamed = gaps
+            .iter()
+            .filter(|gap| !gap.keeps_deletions && !hidden.contains_key(&gap.key) && !seen.contains(&gap.key));
+        unnamed.map(gaps::loss).for_each(|(key, why)| visit(KeyFinding::Lost(key, why)));
+        hidden.into_values().for_each(visit);
     }
     Ok(())
 }

@@ -1,44 +1,60 @@
-//! Names the keys and folders that an undo may lack, because their history was skipped or forgotten.
+//! Names the selected keys and folders whose history lacks a part of an undo's period.
 //!
 //! Nothing tells what a gap had. So the undo counts as incomplete, even if no key in the gap has changed.
 
-use super::key_action::UndoPlan;
-use super::left_out::LossReason;
-use super::scope::UndoScope;
-use crate::{ApiClient, ClientError, KeySelection, UndoKind, pb};
+use bytes::Bytes;
 
-/// The gaps of a selection that may hide something from the undo.
-pub(super) async fn hiding(
+use super::left_out::LossReason;
+use crate::{ApiClient, ClientError, KeySelection, UndoScope, pb};
+
+/// The gaps of a selection that reach above a revision. That of plain keys hides no object.
+async fn above(client: &ApiClient, selection: &KeySelection, revision: i64) -> Result<Vec<pb::Gap>, ClientError> {
+    let keys = Some(selection.keys.clone());
+    let gaps = client.resolve(pb::ResolveRequest { keys, ..Default::default() }).await?.gaps;
+    let mut gaps = Vec::from_iter(selection.notable_gaps(&gaps, revision).cloned());
+    gaps.retain(|gap| !(gap.is_of_other_keys && selection.has_only_objects()));
+    Ok(gaps)
+}
+
+pub(super) fn loss(gap: &pb::Gap) -> (Bytes, LossReason) {
+    (gap.key.clone(), LossReason::Gap(gap.begins))
+}
+
+/// A range that has changed objects was an apiserver's work, whatever else the store has.
+pub(super) async fn of_revisions(
+    client: &ApiClient,
+    selection: &KeySelection,
+    before: i64,
+    has_objects: bool,
+) -> Result<Vec<(Bytes, LossReason)>, ClientError> {
+    let gaps = above(client, selection, before).await?;
+    Ok(gaps.iter().filter(|gap| !(gap.is_of_other_keys && has_objects)).map(loss).collect())
+}
+
+/// `--since` begins where the history of plain keys does, and a key that exists needs no old value.
+pub(super) async fn of_deletions(
+    client: &ApiClient,
+    selection: &KeySelection,
+    since: i64,
+) -> Result<Vec<(Bytes, LossReason)>, ClientError> {
+    let mut lost = Vec::new();
+    for gap in above(client, selection, since).await? {
+        let exists = gap.is_single_key && client.get(gap.key.clone(), 0).await?.is_some();
+        if !(gap.is_of_other_keys || gap.keeps_deletions || exists) {
+            lost.push(loss(&gap));
+        }
+    }
+    Ok(lost)
+}
+
+/// A backup that has the moment needs none of the changes since.
+pub(super) async fn of_moment(
     client: &ApiClient,
     scope: &UndoScope,
     selection: &KeySelection,
 ) -> Result<Vec<pb::Gap>, ClientError> {
-    // The undo compares that moment with the present, and needs none of the changes in between.
-    if scope.kind == UndoKind::Moment && client.backup_end.is_some_and(|end| scope.to <= end) {
+    if client.backup_end.is_some_and(|end| scope.to <= end) {
         return Ok(Vec::new());
     }
-    let keys = Some(selection.keys.clone());
-    Ok(client.resolve(pb::ResolveRequest { keys, ..Default::default() }).await?.gaps)
-}
-
-/// Adds each gap that reaches into the undo's period to the plan's lost keys.
-pub(super) async fn name(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), ClientError> {
-    let selection = &scope.selection;
-    let mut settled = plan.keys();
-    settled.extend(plan.lost.iter().map(|(key, _)| key.clone()));
-    let gaps = hiding(client, scope, selection).await?;
-    for gap in selection.notable_gaps(&gaps, scope.to) {
-        // `--since` begins where the history of such keys does. And a revision that has changed an object was an
-        // apiserver's.
-        let is_beside = gap.is_of_other_keys
-            && match scope.kind {
-                UndoKind::Moment => false,
-                UndoKind::Deletions => true,
-                UndoKind::Changes => !scope.changes.0.is_empty(),
-            };
-        if !gap.is_busy && !is_beside && settled.insert(gap.key.clone()) {
-            plan.lost.push((gap.key.clone(), LossReason::Gap(gap.begins)));
-        }
-    }
-    Ok(())
+    above(client, selection, scope.to).await
 }

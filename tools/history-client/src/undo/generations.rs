@@ -7,8 +7,10 @@ use objects::keys::NAMESPACES;
 use objects::{ObjectEdit, active_namespace, edited, escaped_line};
 
 use super::key_action::KeyAction;
+use crate::client::changes_request;
+use crate::history::batch_entry::folder;
 use crate::history::facts::ObjectFacts;
-use crate::{ApiClient, ClientError, KubeRegistry, UndoKind, UndoScope, pb};
+use crate::{ApiClient, ClientError, KubeRegistry, UndoScope, pb};
 
 /// Raises `highest_generation` of the deleted and terminating objects, which are in key order.
 pub(super) async fn find_highest(
@@ -16,17 +18,12 @@ pub(super) async fn find_highest(
     scope: &UndoScope,
     actions: &mut [KeyAction],
 ) -> Result<(), ClientError> {
-    // No version is later than the last one.
-    if scope.kind == UndoKind::Deletions {
-        return Ok(());
-    }
-
     let has_generation = |action: &&mut KeyAction| action.revives.is_some() && action.highest_generation > 0;
     let mut actions: Vec<&mut KeyAction> = actions.iter_mut().filter(has_generation).collect();
-    let registry = &scope.selection.registry;
-    for of_one_type in actions.chunk_by_mut(|one, next| registry.folder(&one.key) == registry.folder(&next.key)) {
+    for of_one_type in actions.chunk_by_mut(|one, next| folder(&one.key) == folder(&next.key)) {
         let keys: Vec<Bytes> = of_one_type.iter().map(|action| action.key.clone()).collect();
-        let later = highest_since(client, scope, &keys).await?;
+        let since = of_one_type.iter().map(|action| action.as_of).min().unwrap_or(scope.to);
+        let later = highest_since(client, scope, &keys, since).await?;
         for action in of_one_type {
             action.highest_generation = action.highest_generation.max(later.get(&action.key).copied().unwrap_or(0));
         }
@@ -34,19 +31,20 @@ pub(super) async fn find_highest(
     Ok(())
 }
 
-/// The highest generation of each key after `scope.to`, from one stream.
+/// The highest generation of each key after a revision, from one stream.
 async fn highest_since(
     client: &ApiClient,
     scope: &UndoScope,
     keys: &[Bytes],
+    since: i64,
 ) -> Result<HashMap<Bytes, i64>, ClientError> {
     let mut highest: HashMap<Bytes, i64> = keys.iter().map(|key| (key.clone(), 0)).collect();
     let Some((first, last)) = keys.first().zip(keys.last()) else { return Ok(highest) };
     let range_end = if first == last { Bytes::new() } else { [last.as_ref(), &[0_u8][..]].concat().into() };
-    let keys = Some(pb::Keys { key: first.clone(), range_end, ..scope.selection.keys.clone() });
-    let request =
-        pb::VersionsRequest { keys, from: scope.to + 1, upto: scope.now, marks_corrupt: true, ..Default::default() };
-    let mut versions = client.versions(request).await?;
+    let keys = pb::Keys { key: first.clone(), range_end, ..Default::default() };
+    let mut versions = client
+        .versions(pb::VersionsRequest { in_order: false, ..changes_request(&keys, since + 1, scope.now) })
+        .await?;
     while let Some(change) = versions.next().await? {
         if let Some((highest, version)) = highest.get_mut(&change.key).zip(change.after) {
             *highest = ObjectFacts::of(&version.value).generation.max(*highest);

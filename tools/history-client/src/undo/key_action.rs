@@ -8,7 +8,7 @@ use super::late_owners::LateOwners;
 use super::left_out::{LeftOutReason, LossReason};
 use super::values::{ActionValues, ValueFacts};
 use crate::history::facts::ObjectFacts;
-use crate::{KubeRegistry, RevisionSet, UndoScope, pb};
+use crate::{KubeRegistry, RevisionSet, SuggestedRetry, UndoScope, pb};
 
 /// The writes of an undo, in order, and what the user should know about them.
 #[derive(Debug, Default)]
@@ -25,6 +25,8 @@ pub struct UndoPlan {
     pub warnings: Vec<(Bytes, String)>,
     /// Warnings that concern a whole resource, or the whole plan.
     pub notes: Vec<String>,
+    /// The undos of the keys that may belong to this one.
+    pub further: Vec<SuggestedRetry>,
     /// The numbers of keys that the scope spares.
     pub spared_changed: usize,
     pub spared_new: usize,
@@ -58,18 +60,14 @@ pub struct KeyAction {
     pub(super) present: Option<Box<ValueFacts>>,
     /// Of the old value. Its uid may be empty, which saves memory: the rules read `uid`.
     pub(super) facts: ObjectFacts,
-    /// The revision at which the key had the value.
+    /// A revision at which the key had the value. Unlike `mod_revision`, it lies within the kept history.
     pub(super) as_of: i64,
-    /// Like `as_of`, but before the skipped writes. Unlike `mod_revision`, it lies within the kept history.
-    pub(super) valid_at: i64,
     /// The revision that had written the value.
     pub(super) mod_revision: i64,
-    /// The deletion that the action reverses, if earlier writes may belong to it.
+    /// The first write of the deletion that the action reverses.
     pub(super) deleted: Option<pb::Moment>,
     /// The changes that the action reverses, if the undo goes by changes.
     pub(super) reverses: Option<RevisionSet>,
-    /// The writes after the value that belong to its deletion.
-    pub(super) skipped_writes: usize,
     /// The highest generation of the value and of all later writes.
     pub(super) highest_generation: i64,
     /// The revision of the action's transaction, once it is written.

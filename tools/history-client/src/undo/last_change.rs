@@ -3,15 +3,10 @@
 use bytes::Bytes;
 use rpc_wire::pb::mvccpb::KeyValue;
 
-use super::last_values::deletion_began;
-use super::opaque::is_by_undo;
+use super::deletion::marked_at;
 use super::reversal::is_same_object;
-use crate::client::when::When;
 use crate::history::facts::ObjectFacts;
-use crate::{
-    ApiClient, ChangeStory, ChosenChanges, ClientError, Dependents, KeySelection, LeasedKeys, UndoKind, UndoPlan,
-    UndoScope, one_key, pb,
-};
+use crate::{ApiClient, ChangeStory, ClientError, KeySelection, RevisionSet, pb};
 
 /// The last change of a key, apart from the status of an object and the bookkeeping of controllers.
 #[derive(Debug)]
@@ -21,10 +16,10 @@ pub struct LastChange {
     /// As in `changed by kubectl-set`.
     pub headline: String,
     /// The later puts of a plain key that repeated its value, newest first. They are undone with it.
-    pub repeats: Vec<i64>,
+    repeats: Vec<i64>,
     key: Bytes,
-    /// The newest version that the key had; for a revival, the one before it.
-    newest: Option<KeyValue>,
+    /// The revision that created the living key.
+    created: i64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +59,7 @@ impl LastChange {
                 (_, None) => Some(LastChangeKind::Deletion),
                 (_, Some(after)) if is_terminating(after) => Some(LastChangeKind::Deletion),
                 (None, Some(after)) if after.version == 1 => {
-                    Some(kind_of_creation(client, after, changes.next().await?).await?)
+                    Some(kind_of_creation(client, &story.change, changes.next().await?).await?)
                 }
                 // It may have been an edit, so no earlier one is the last.
                 (None, _) => Some(LastChangeKind::Unknown),
@@ -75,14 +70,13 @@ impl LastChange {
                 _ => None,
             };
 
-            let newest = if after.is_none() || kind == Some(LastChangeKind::Revival) { before } else { after };
             oldest = Some(LastChange {
                 kind: kind.unwrap_or(LastChangeKind::Unknown),
                 moment: moment.unwrap_or_default(),
                 headline: story.headline(),
                 repeats: Vec::new(),
                 key: key.clone(),
-                newest: newest.clone(),
+                created: after.as_ref().map_or(0, |living| living.create_revision),
             });
             if kind.is_some() {
                 break;
@@ -94,6 +88,25 @@ impl LastChange {
         Ok(oldest.map(|last| LastChange { repeats, ..last }))
     }
 
+    /// The revisions that undo it. A key that was made anew gets its earlier life back.
+    pub async fn revisions(&self, client: &ApiClient) -> Result<RevisionSet, ClientError> {
+        let own = self.own_revisions();
+        Ok(match self.kind {
+            LastChangeKind::Deletion => {
+                let began = self.deletion_start(client).await?;
+                RevisionSet::span(began, began)
+            }
+            // The revisions between the two belong to the deletion.
+            LastChangeKind::Replacement(deleted) => RevisionSet::span(deleted, own.last()),
+            _ => own,
+        })
+    }
+
+    /// Without the end of an earlier life.
+    pub fn own_revisions(&self) -> RevisionSet {
+        RevisionSet::span(self.moment.revision, self.repeats.first().copied().unwrap_or(self.moment.revision))
+    }
+
     /// For an edit: the revision at which the deletion of the key's earlier life began, if a tool has made it again and
     /// that life is kept.
     pub async fn earlier_deletion(
@@ -101,83 +114,36 @@ impl LastChange {
         client: &ApiClient,
         selection: &KeySelection,
     ) -> Result<Option<i64>, ClientError> {
-        let Some(living) = &self.newest else { return Ok(None) };
-        match LastChange::find(client, selection, living.create_revision).await {
-            Ok(Some(LastChange { kind: LastChangeKind::Replacement(deleted), .. })) => Ok(Some(deleted)),
-            Err(ClientError::Refused(refusal)) if rpc_wire::status::oldest_retained_in(&refusal).is_some() => Ok(None),
-            found => found.map(|_| None),
+        match LastChange::find(client, selection, self.created).await? {
+            Some(LastChange { kind: LastChangeKind::Replacement(deleted), .. }) => Ok(Some(deleted)),
+            _ => Ok(None),
         }
     }
 
-    /// For a deletion, also a stopped one, the revision before it began. Its dependents and contents were deleted after that.
-    pub async fn before_deletion(&self, client: &ApiClient, selection: &KeySelection) -> Result<i64, ClientError> {
+    /// For a deletion, also a stopped one, the revision of its first readable write.
+    pub async fn deletion_start(&self, client: &ApiClient) -> Result<i64, ClientError> {
         assert!(matches!(self.kind, LastChangeKind::Deletion | LastChangeKind::Revival));
-        let deleted = self.moment.revision;
-        let Some(newest) = &self.newest else { return Ok(deleted - 1) };
-
-        let facts = ObjectFacts::in_folder(selection.registry.folder(&self.key), &newest.value);
-        let began = if facts.is_terminating {
-            deletion_began(client, &self.key, newest.mod_revision.max(deleted - 1)).await?
-        } else if facts.is_opaque {
-            self.first_skipped_write(client, selection, newest.create_revision).await?.unwrap_or(deleted)
-        } else {
-            deleted
-        };
-        Ok(began - 1)
+        deletion_start(client, &self.key, self.moment.revision).await
     }
+}
 
-    /// An opaque object hides its `deletionTimestamp`. A plan for its whole life tells which writes the deletion made.
-    async fn first_skipped_write(
-        &self,
-        client: &ApiClient,
-        selection: &KeySelection,
-        created: i64,
-    ) -> Result<Option<i64>, ClientError> {
-        let keys = Some(selection.keys.clone());
-        let life = pb::ResolveRequest { when: Some(When::Revision(created)), at_least_floor: true, keys };
-        let scope = UndoScope {
-            selection: selection.clone(),
-            kind: UndoKind::Deletions,
-            changes: ChosenChanges::default(),
-            to: client.resolve(life).await?.asked.unwrap_or_default().revision,
-            now: self.moment.revision,
-            changed: false,
-            delete_new: false,
-            dependents: Dependents::Unchecked,
-            force: true,
-            leased: LeasedKeys::Write,
-        };
-        let plan = UndoPlan::new(client, &scope).await?;
-        let Some(action) = plan.actions.iter().find(|action| action.key == self.key && action.skipped_writes > 0)
-        else {
-            return Ok(None);
-        };
-
-        let from = action.mod_revision.max(scope.to) + 1;
-        let keys = Some(one_key(self.key.clone()));
-        let request = pb::VersionsRequest { keys, from, limit: 1, keys_only: true, ..Default::default() };
-        let first = client.versions(request).await?.next().await?;
-        Ok(first.and_then(|change| change.moment).map(|moment| moment.revision))
-    }
+async fn deletion_start(client: &ApiClient, key: &Bytes, revision: i64) -> Result<i64, ClientError> {
+    let floor = client.floor_of(key).await?;
+    Ok(marked_at(client, key, revision, floor).await?.unwrap_or(revision))
 }
 
 async fn kind_of_creation(
     client: &ApiClient,
-    created: &KeyValue,
+    creation: &pb::Change,
     deletion: Option<pb::Change>,
 ) -> Result<LastChangeKind, ClientError> {
     let Some(pb::Change { key, before: Some(last), after: None, moment: Some(deleted), .. }) = deletion else {
         return Ok(LastChangeKind::Creation);
     };
-    let is_object = ObjectFacts::of(&created.value).is_of_apiserver();
-    if is_same_object(&last, created) || (is_object && is_by_undo(client, &key, created.mod_revision).await?) {
+    if creation.is_by_undo || creation.after.as_ref().is_some_and(|created| is_same_object(&last, created)) {
         return Ok(LastChangeKind::Restoration);
     }
-
-    if is_terminating(&last) {
-        return Ok(LastChangeKind::Replacement(deletion_began(client, &key, deleted.revision - 1).await?));
-    }
-    Ok(LastChangeKind::Replacement(deleted.revision))
+    Ok(LastChangeKind::Replacement(deletion_start(client, &key, deleted.revision).await?))
 }
 
 fn is_terminating(version: &KeyValue) -> bool {

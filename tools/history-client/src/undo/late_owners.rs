@@ -97,7 +97,7 @@ impl UndoPlan {
     pub fn ownerless(&self, selection: &KeySelection) -> Vec<SuggestedRetry> {
         let waiting =
             self.actions.iter().take(self.written + self.in_doubt).filter(|action| action.late_owners.is_some());
-        waiting.filter_map(|action| SuggestedRetry::rewrite(&selection.registry, action, action.written_at)).collect()
+        waiting.filter_map(|action| SuggestedRetry::rewrite(selection, action, action.written_at)).collect()
     }
 }
 

@@ -109,6 +109,16 @@ fn opaque_rollouts(registry: &KubeRegistry, actions: &[KeyAction]) -> HashMap<By
     rollouts
 }
 
+/// The workloads that a ReplicaSet or a ControllerRevision may be named after.
+pub(super) fn workloads_of(registry: &KubeRegistry, key: &[u8]) -> Vec<Bytes> {
+    let folders = match registry.folder(key) {
+        REPLICA_SETS => ["deployments"].as_slice(),
+        "controllerrevisions" => &["daemonsets", "statefulsets"],
+        _ => &[],
+    };
+    folders.iter().filter_map(|folder| named_after(registry, key, folder)).collect()
+}
+
 /// The key in `folder` that has the object's name without its last part.
 fn named_after(registry: &KubeRegistry, key: &[u8], folder: &str) -> Option<Bytes> {
     let object = registry.parse(key)?;

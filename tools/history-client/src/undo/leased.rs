@@ -13,10 +13,19 @@ pub enum LeasedKeys {
 /// Why a key is withheld. It prints as the words behind the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeaseObjection {
-    #[error("it has a lease, so only its holder should write it; --leased writes it")]
+    #[error("{}; --leased writes it", self.cause())]
     Has,
-    #[error("it had a lease, and would never expire; --leased writes it")]
+    #[error("{}; --leased writes it", self.cause())]
     Had,
+}
+
+impl LeaseObjection {
+    pub(super) fn cause(self) -> &'static str {
+        match self {
+            LeaseObjection::Has => "it has a lease, so only its holder should write it",
+            LeaseObjection::Had => "it had a lease, and would never expire",
+        }
+    }
 }
 
 impl LeasedKeys {

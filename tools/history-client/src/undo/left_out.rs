@@ -3,21 +3,22 @@
 use std::fmt;
 
 use bytes::Bytes;
-use objects::keys::Ephemeral;
+use objects::keys::{Ephemeral, may_be_secret};
 use objects::{EncryptionKey, escaped_line};
 
 use super::addresses::UniqueAddress;
 use super::leased::LeaseObjection;
+use super::reversal::CREATED_ANEW;
 use super::validation::ApiRefusal;
 use crate::history::facts::{ActionKind, CLAIMS, ObjectFacts, Upkeep, VOLUMES};
 use crate::history::key_parts::KeyParts;
 use crate::pb;
-use crate::{KeySelection, RevisionSet, UndoPlan};
+use crate::{KeySelection, RevisionSet, UndoPlan, UndoScope};
 
 /// Up to this many keys are listed one by one, if the user may have expected them back.
 const LISTED_MAX: usize = 3;
 
-/// Why a key is not written. It prints as the words behind the key.
+/// Why a key is not written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeftOutReason {
     Event,
@@ -26,12 +27,17 @@ pub enum LeftOutReason {
     Leased(LeaseObjection),
     /// A Job or a pod that was cleaned up.
     Finished,
-    /// With the kind and name of an owner that outlived the object.
-    OwnerLived(String),
+    /// With the kind and name of an owner whose deletion did not take the object.
+    Owned(String),
     /// With the kind and name of the controller.
     Controlled(String),
     /// With the kinds and names of the owners.
     OwnerGone(String),
+    /// The same for an object that the user has selected.
+    Orphan(String),
+    Excepted,
+    /// With what later writes did. They have left nothing of the change.
+    Spared(String),
     /// With the key of its namespace or definition.
     ContainerGone(Bytes),
     Unreadable,
@@ -39,13 +45,13 @@ pub enum LeftOutReason {
     OtherVersion,
     /// An opaque pod, Job or endpoint.
     MayBeRoutine,
-    /// An opaque object that was deleted at about the time of one that comes back.
-    MayBeDependent,
+    /// An opaque object that was written beside a chosen run of Helm.
+    MayBeOfRelease,
+    /// An object that went with its namespace, below another prefix.
+    Elsewhere,
     /// An opaque namespace that lives.
     MayBeTerminating,
-    /// An object with data, whose key another object has now.
-    MadeAnew,
-    /// The same for a claim, with the name of its old volume.
+    /// Another claim has its key now. With the name of its old volume.
     ClaimMadeAgain(Option<String>),
     /// The write would change the binding of a claim or a volume.
     Rebound,
@@ -70,8 +76,8 @@ pub enum LeftOutReason {
     Reclaimed(String),
     /// The undo would delete an object that this workload names. With the revisions that restore its earlier life.
     InUse(String, Option<RevisionSet>),
-    /// With the revisions of the writes that an opaque object got before its deletion, if they are known.
-    UnknownStart(Option<RevisionSet>),
+    /// With the revisions of the writes that an opaque object got before its deletion.
+    UnknownStart(RevisionSet),
 }
 
 impl ObjectFacts {
@@ -85,11 +91,11 @@ impl ObjectFacts {
         })
     }
 
-    /// The reason why this object with data stays deleted, now that another has its key.
+    /// The reason why this object stays deleted, now that another has its key. A new claim is no work of its user.
     pub(super) fn replacement(&self, folder: &str) -> LeftOutReason {
         match folder {
             CLAIMS => LeftOutReason::ClaimMadeAgain(self.volume.clone().filter(|name| !name.is_empty())),
-            _ => LeftOutReason::MadeAnew,
+            _ => LeftOutReason::Spared(CREATED_ANEW.to_owned()),
         }
     }
 
@@ -104,106 +110,110 @@ impl ObjectFacts {
     }
 }
 
-impl fmt::Display for LeftOutReason {
+/// Why a key is not written, and what to do about it. All parts are escaped.
+#[derive(Clone, Debug)]
+pub struct Explanation {
+    pub key: String,
+    pub cause: String,
+    /// For the command line. It may be empty.
+    pub advice: String,
+}
+
+impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            LeftOutReason::Event => f.write_str("an event"),
-            LeftOutReason::Lease => f.write_str("a lease"),
-            LeftOutReason::Repaired => f.write_str("the apiserver repairs it"),
-            LeftOutReason::Leased(why) => why.fmt(f),
-            LeftOutReason::Finished => f.write_str("it had finished"),
-            LeftOutReason::OwnerLived(owner) => write!(f, "it was removed while its owner {owner} lived"),
-            LeftOutReason::Controlled(owner) => write!(f, "{owner} controls it"),
-            LeftOutReason::OwnerGone(owners) => write!(f, "its owner is gone: {owners}"),
-            LeftOutReason::ContainerGone(key) => {
-                write!(f, "it needs {}, which is deleted: undo that first", escaped_line(key))
-            }
-            LeftOutReason::Unreadable => {
-                f.write_str("it cannot be read, so its uid, status and generation cannot be kept; --force writes it")
-            }
-            LeftOutReason::NameTaken => f.write_str("another object of this name is being deleted"),
-            LeftOutReason::OtherVersion => f.write_str("it is stored in another version now"),
-            LeftOutReason::MayBeRoutine => f.write_str(
-                "it cannot be read, and may have finished or have a controller; name it, or add --force, to restore it",
-            ),
-            LeftOutReason::MayBeDependent => f.write_str(
-                "it cannot be read, and may belong to an object that comes back; undo this key too, or add --force",
-            ),
-            LeftOutReason::MayBeTerminating => f.write_str(
-                "it cannot be read, and may still be terminating; if kubectl says so, undo it once it is gone; otherwise add --force",
-            ),
-            LeftOutReason::MadeAnew => f.write_str(
-                "it was deleted and made anew, and the new one stays; undo it with --to WHEN --changed to get the old data",
-            ),
-            LeftOutReason::ClaimMadeAgain(volume) => {
-                let volume = volume.as_ref().map(|name| format!(" and its volume {}", escaped_line(name)));
-                write!(
-                    f,
-                    "the claim was made again; for the old claim{}, delete the new one and undo with --to WHEN",
-                    volume.unwrap_or_default()
-                )
-            }
-            LeftOutReason::Rebound => f.write_str("the write would part a claim from its volume; --force writes it"),
-            LeftOutReason::Conflict(later) => write!(f, "conflict: a later write {later}; --force overrides that"),
-            LeftOutReason::Refused(why) => write!(f, "the apiserver would refuse it: {why}"),
-            LeftOutReason::ContainsData => {
-                f.write_str("other data may depend on it; delete it with kubectl, or add --force")
-            }
-            LeftOutReason::NewerRelease(number) => {
-                write!(f, "revision {number} of this Helm release stays; undo that too, or use `helm rollback`")
-            }
-            LeftOutReason::UnfinishedRelease => {
-                f.write_str("Helm was still at work then; undo its whole run, from the first write of this record")
-            }
-            LeftOutReason::MayBeNeeded(key) => {
-                write!(f, "{} is not undone, and may need it; undo this key alone, or add --force", escaped_line(key))
-            }
-            LeftOutReason::ClaimGone(key) => write!(
-                f,
-                "its volume claim {} is gone; undo that key first, or add --force to start without its data",
-                escaped_line(key)
-            ),
-            LeftOutReason::Reclaimed(volume) => write!(
-                f,
-                "the volume {volume} had the reclaim policy Delete, and its data is gone; make a new claim, or add --force \
-                 if the disk still exists"
-            ),
-            LeftOutReason::InUse(workload, Some(revisions)) => write!(
-                f,
-                "{workload} uses it; undo the revisions {revisions} to get its earlier life back, or add --force to delete it"
-            ),
-            LeftOutReason::InUse(workload, None) => {
-                write!(f, "{workload} uses it; undo that change first, or add --force to delete it")
-            }
-            LeftOutReason::UnknownStart(None) => {
-                f.write_str("it cannot be read, and its deletion began earlier; undo it by name, as ns/NAME or crd/NAME")
-            }
-            LeftOutReason::UnknownStart(Some(writes)) => write!(
-                f,
-                "it cannot be read, and its last writes may be edits or the start of its deletion; undo this key with \
-                 --to {} to keep them, or with --to {} to drop them",
- writes.last(), writes.first() - 1
-            ),
-            LeftOutReason::AddressTaken(address @ UniqueAddress::PodRange(_), address_user) => {
-                write!(f, "its {address} belongs to the Node {address_user}; restart its kubelet to register it anew")
-            }
-            LeftOutReason::AddressTaken(address, address_user) => write!(
-                f,
-                "its {address} belongs to the Service {address_user}; free it and undo again, or apply this Service without it"
-            ),
-            LeftOutReason::RetiredKey(key) => write!(
-                f,
-                "it is encrypted with the key {key}, which its resource no longer uses; give the apiservers that key \
-                 again, then add --force"
-            ),
-            LeftOutReason::Plaintext => {
-                f.write_str("it is stored in plaintext, and its resource is encrypted now; --force writes it")
-            }
-        }
+        write!(f, "{}: {}{}{}", self.key, self.cause, if self.advice.is_empty() { "" } else { "; " }, self.advice)
     }
 }
 
 impl LeftOutReason {
+    pub(super) fn cause(&self) -> String {
+        match self {
+            Self::Event => "an event".into(),
+            Self::Lease => "a lease".into(),
+            Self::Repaired => "the apiserver repairs it".into(),
+            Self::Leased(why) => why.cause().into(),
+            Self::Finished => "it had finished".into(),
+            Self::Owned(owner) => format!("it was not deleted with its owner {owner}"),
+            Self::Controlled(owner) => format!("{owner} controls it"),
+            Self::OwnerGone(owners) | Self::Orphan(owners) => format!("its owner is gone: {owners}"),
+            Self::Excepted => "it is given as --except".into(),
+            Self::Spared(later) => format!("a later write {later}"),
+            Self::ContainerGone(key) => format!("it needs {}, which is deleted", escaped_line(key)),
+            Self::Unreadable => "it cannot be read, so its uid, status and generation cannot be kept".into(),
+            Self::NameTaken => "another object of this name is being deleted".into(),
+            Self::OtherVersion => "it is stored in another version now".into(),
+            Self::MayBeRoutine => "it cannot be read, and may have finished or have a controller".into(),
+            Self::MayBeOfRelease => "it cannot be read, and may belong to this run of Helm".into(),
+            Self::Elsewhere => "it was deleted with its namespace, below another prefix".into(),
+            Self::MayBeTerminating => "it cannot be read, and may still be terminating".into(),
+            Self::ClaimMadeAgain(_) => "the claim was made again".into(),
+            Self::Rebound => "the write would part a claim from its volume".into(),
+            Self::Conflict(later) => format!("conflict: a later write {later}"),
+            Self::Refused(why) => format!("the apiserver would refuse it: {why}"),
+            Self::ContainsData => "other data may depend on it".into(),
+            Self::NewerRelease(number) => format!("revision {number} of this Helm release stays"),
+            Self::UnfinishedRelease => "Helm was still at work then".into(),
+            Self::MayBeNeeded(key) => format!("{} is not undone, and may need it", escaped_line(key)),
+            Self::ClaimGone(key) => format!("its volume claim {} is gone", escaped_line(key)),
+            Self::Reclaimed(volume) => {
+                format!("the volume {volume} had the reclaim policy Delete, and its data is gone")
+            }
+            Self::InUse(workload, _) => format!("{workload} uses it"),
+            Self::UnknownStart(_) => {
+                "it cannot be read, and its last writes may be edits or the start of its deletion".into()
+            }
+            Self::AddressTaken(address @ UniqueAddress::PodRange(_), user) => {
+                format!("its {address} belongs to the Node {user}")
+            }
+            Self::AddressTaken(address, user) => format!("its {address} belongs to the Service {user}"),
+            Self::RetiredKey(key) => format!("it is encrypted with the key {key}, which its resource no longer uses"),
+            Self::Plaintext => "it is stored in plaintext, and its resource is encrypted now".into(),
+        }
+    }
+
+    fn advice(&self) -> String {
+        match self {
+            Self::Leased(_) => "--leased writes it".into(),
+            Self::Orphan(_) => "undo that first, or name this object alone".into(),
+            Self::ContainerGone(_) => "undo that first".into(),
+            Self::Unreadable | Self::Rebound | Self::Plaintext => "--force writes it".into(),
+            Self::MayBeRoutine => "name it, or add --force, to restore it".into(),
+            Self::MayBeOfRelease => "if the chart has it, run its own undo too".into(),
+            Self::Elsewhere => "run its own undo too".into(),
+            Self::MayBeTerminating => "if kubectl says so, undo it once it is gone; otherwise add --force".into(),
+            Self::ClaimMadeAgain(volume) => {
+                let volume = volume.as_ref().map(|name| format!(" and its volume {}", escaped_line(name)));
+                format!("for the old claim{}, delete the new one and undo with --to WHEN", volume.unwrap_or_default())
+            }
+            Self::Conflict(_) => "--force overrides that".into(),
+            Self::ContainsData => "delete it with kubectl, or add --force".into(),
+            Self::NewerRelease(_) => "undo that too, or use `helm rollback`".into(),
+            Self::UnfinishedRelease => "undo its whole run, from the first write of this record".into(),
+            Self::MayBeNeeded(_) => "undo this key alone, or add --force".into(),
+            Self::ClaimGone(_) => "undo that key first, or add --force to start without its data".into(),
+            Self::Reclaimed(_) => "make a new claim, or add --force if the disk still exists".into(),
+            Self::InUse(_, Some(revisions)) => {
+                format!("undo the revisions {revisions} to get its earlier life back, or add --force to delete it")
+            }
+            Self::InUse(_, None) => "undo that change first, or add --force to delete it".into(),
+            Self::UnknownStart(writes) => {
+                format!(
+                    "undo this key with --to {} to keep them, or with --to {} to drop them",
+                    writes.last(),
+                    writes.first() - 1
+                )
+            }
+            Self::AddressTaken(UniqueAddress::PodRange(_), _) => "restart its kubelet to register it anew".into(),
+            Self::AddressTaken(..) => "free it and undo again, or apply this Service without it".into(),
+            Self::RetiredKey(_) => "give the apiservers that key again, then add --force".into(),
+            _ => String::new(),
+        }
+    }
+
+    pub(super) fn is_spared(&self) -> bool {
+        matches!(self, Self::Spared(_))
+    }
+
     /// True if nothing is lost: Kubernetes makes the object again, or has no more use for it.
     fn is_routine(&self) -> bool {
         matches!(self, Self::Event | Self::Lease | Self::Repaired | Self::Controlled(_) | Self::Finished)
@@ -225,43 +235,70 @@ impl LeftOutReason {
 
     /// True if another object has the key now.
     pub(super) fn is_replacement(&self) -> bool {
-        matches!(self, Self::MadeAnew | Self::ClaimMadeAgain(_))
+        matches!(self, Self::Spared(_) | Self::ClaimMadeAgain(_))
     }
 
-    /// The words behind the number of keys that share a line. `None` if the undo falls short of its request without the
-    /// key: then each is named.
+    /// The words behind the number of keys that share a line. `None` if each is named.
     fn of_many(&self, kind: &str) -> Option<String> {
         Some(match self {
             LeftOutReason::Event => "events".to_owned(),
             LeftOutReason::Lease => "leases".to_owned(),
             LeftOutReason::Repaired => format!("{kind}: the apiserver repairs them"),
             LeftOutReason::Finished => format!("{kind}: they had finished"),
-            LeftOutReason::OwnerLived(_) => format!("{kind}: they were removed while their owners lived"),
+            LeftOutReason::Owned(_) => format!("{kind}: they were not deleted with their owners"),
+            LeftOutReason::Excepted => format!("{kind}: they are given as --except"),
             LeftOutReason::Controlled(_) => format!("{kind}: a controller owns them"),
             LeftOutReason::OwnerGone(_) => format!("{kind}: their owners are gone"),
             _ => return None,
         })
     }
 
+    /// True if the undo falls short of its request without the key.
     fn is_withheld(&self) -> bool {
-        self.of_many("").is_none()
+        self.of_many("").is_none() && !self.is_spared()
     }
 }
 
 impl UndoPlan {
-    /// A line for each key that the request covers, but that cannot be checked or written without harm.
-    pub fn withheld_keys(&self) -> impl Iterator<Item = String> {
-        self.left_out.iter().filter(|(_, why)| why.is_withheld()).map(line_of_key)
+    fn explained(&self, is_wanted: fn(&LeftOutReason) -> bool) -> impl Iterator<Item = Explanation> {
+        self.left_out.iter().filter(move |(_, why)| is_wanted(why)).map(line_of_key)
     }
 
-    /// True if a later write stands in the way of a key, which `force` would override.
-    pub fn has_conflict(&self) -> bool {
-        self.left_out.iter().any(|(_, why)| matches!(why, LeftOutReason::Conflict(_)))
+    /// The keys that the request covers, but that cannot be checked or written without harm.
+    pub fn withheld_keys(&self) -> impl Iterator<Item = Explanation> {
+        self.explained(LeftOutReason::is_withheld)
     }
 
-    /// A line for each other key that is left out.
-    pub fn left_out_keys(&self) -> impl Iterator<Item = String> {
-        self.left_out.iter().filter(|(_, why)| !why.is_withheld()).map(line_of_key)
+    /// The keys that others have written since, so that nothing is left to take back.
+    pub fn spared_keys(&self) -> impl Iterator<Item = Explanation> {
+        self.explained(LeftOutReason::is_spared)
+    }
+
+    /// The keys whose old values cannot be read.
+    pub fn lost_keys(&self) -> impl Iterator<Item = Explanation> {
+        self.lost.iter().map(|(key, why)| why.explain(key))
+    }
+
+    /// The flags that would write the keys that a later write or a lease stands in the way of, each behind a space.
+    pub fn overriding_flags(&self) -> String {
+        let has = |is_meant: fn(&LeftOutReason) -> bool| self.left_out.iter().any(|(_, why)| is_meant(why));
+        let force = has(|why| matches!(why, LeftOutReason::Conflict(_) | LeftOutReason::Spared(_)));
+        let leased = has(|why| matches!(why, LeftOutReason::Leased(_)));
+        [if force { " --force" } else { "" }, if leased { " --leased" } else { "" }].concat()
+    }
+
+    /// True if changes were chosen, and the plan writes or needs to write each of them.
+    pub fn is_complete(&self) -> bool {
+        let Some(UndoScope { changes, .. }) = &self.scope else { return false };
+        let stays = |(key, why): &(Bytes, LeftOutReason)| {
+            why.is_withheld() || (changes.is_explicit(key) && !why.is_spared() && *why != LeftOutReason::Excepted)
+        };
+        !changes.keys.is_empty() && self.lost.is_empty() && !self.left_out.iter().any(stays)
+    }
+
+    /// The other keys that are left out.
+    pub fn left_out_keys(&self) -> impl Iterator<Item = Explanation> {
+        self.explained(|why| why.of_many("").is_some())
     }
 
     /// The same keys with a line for each type and reason, and their number. A single key keeps its own line.
@@ -279,17 +316,17 @@ impl UndoPlan {
             [first, ..] if entries.len() > LISTED_MAX => {
                 vec![format!("{} {words}; the first is {}", entries.len(), line_of_key(first))]
             }
-            few => few.iter().copied().map(line_of_key).collect(),
+            few => few.iter().copied().map(|entry| line_of_key(entry).to_string()).collect(),
         });
         lines.collect()
     }
 }
 
-fn line_of_key((key, why): &(Bytes, LeftOutReason)) -> String {
-    format!("{}: {why}", escaped_line(key))
+fn line_of_key((key, why): &(Bytes, LeftOutReason)) -> Explanation {
+    Explanation { key: escaped_line(key), cause: why.cause(), advice: why.advice() }
 }
 
-/// Why a key cannot be restored. It prints as the words behind the key.
+/// Why a key cannot be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LossReason {
     NotKept,
@@ -302,40 +339,37 @@ pub enum LossReason {
     Gap(i64),
 }
 
-impl fmt::Display for LossReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            LossReason::NotKept => f.write_str("its value is no longer kept; --backup URL may have it"),
-            LossReason::ValueNotKept => f.write_str(
-                "value not kept; write it again, or add --backup URL. A compaction keeps a Secret's value only if it is \
-                 encrypted at rest, or with --history-plaintext-secrets, and a plain key's only with --history-retention",
-            ),
-            LossReason::OnlyLastKept(since) => write!(
-                f,
-                "its value at that moment is no longer kept; --deleted --since {since} restores its last value"
-            ),
-            LossReason::Gap(begins) => write!(
-                f,
-                "what was changed or deleted there before revision {begins} is not kept; write it again, or add --backup URL"
-            ),
-            LossReason::Corrupt => f.write_str(
-                "its stored version is corrupt; --backup URL may have it, and `sternpost forget` of the key removes it",
-            ),
-        }
-    }
-}
-
 impl LossReason {
     /// For a change with a side whose value cannot be read.
     pub(super) fn of_unreadable(change: &pb::Change) -> LossReason {
         if change.before_is_not_kept || change.after_is_not_kept {
             LossReason::ValueNotKept
-        } else {
+        } else if change.before_is_corrupt || change.after_is_corrupt {
             LossReason::Corrupt
+        } else {
+            LossReason::NotKept
         }
     }
 
-    pub fn line(self, key: &[u8]) -> String {
-        format!("{}: {self}", escaped_line(key))
+    fn explain(self, key: &[u8]) -> Explanation {
+        let cause = match self {
+            LossReason::NotKept => "its value is no longer kept".into(),
+            LossReason::ValueNotKept if may_be_secret(key) => {
+                "value not kept, as a compaction drops a plaintext Secret's without --history-plaintext-secrets".into()
+            }
+            LossReason::ValueNotKept => "value not kept".into(),
+            LossReason::OnlyLastKept(_) => "its value at that moment is no longer kept".into(),
+            LossReason::Gap(begins) => {
+                format!("what was changed or deleted there before revision {begins} is not kept")
+            }
+            LossReason::Corrupt => "its stored version is corrupt".into(),
+        };
+        let advice = match self {
+            LossReason::NotKept => "--backup URL may have it".into(),
+            LossReason::ValueNotKept | LossReason::Gap(_) => "write it again, or add --backup URL".into(),
+            LossReason::OnlyLastKept(since) => format!("--deleted --since {since} restores its last value"),
+            LossReason::Corrupt => "--backup URL may have it, and `sternpost forget` of the key removes it".into(),
+        };
+        Explanation { key: if key == [0] { "all keys".to_owned() } else { escaped_line(key) }, cause, advice }
     }
 }

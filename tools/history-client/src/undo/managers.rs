@@ -1,7 +1,7 @@
 //! The `managedFields` of an object that an undo writes: who owns its fields, and the undo's own entry.
 //!
 //! Reversed fields return to their earlier managers, so the next server-side apply meets no conflict. The undo's entry
-//! owns no field. It only tells the history who wrote, and an apiserver drops it at its next update.
+//! owns no field. It only shows kubectl's users who wrote, and an apiserver drops it at its next update.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use objects::{ReadableValue, value_at};
 use serde_json::{Value, json};
 
 use super::merge::Sides;
-use crate::history::bookkeeping::{MANAGERS, UNDO_MANAGER, undo_time};
+use crate::history::bookkeeping::{MANAGERS, UNDO_MANAGER};
 use crate::history::facts::{items, text};
 
 /// The living entries, without the fields that an edit added to them, and with the fields that it removed from them.
@@ -70,8 +70,7 @@ fn with_entry(value: &[u8], replaced: &ReadableValue) -> Option<Vec<u8>> {
     let object = exact_tree(value)?;
     value_at(&object, MANAGERS).or_else(|| value_at(replaced.object()?, MANAGERS))?;
 
-    let earliest = undo_time(replaced).map_or(0, |time| time.as_second() + 1);
-    let time = Timestamp::from_second(Timestamp::now().as_second().max(earliest)).ok()?;
+    let time = Timestamp::from_second(Timestamp::now().as_second()).ok()?;
     let mut entries = items(&object, MANAGERS).to_vec();
     entries.retain(|entry| text(entry, "/manager") != UNDO_MANAGER);
     entries.push(json!({

@@ -1,11 +1,11 @@
 //! Plans, writes and checks an undo. Functions with a client only read; functions without one decide.
 //!
-//! 1. `scope.rs` says which keys to restore, and to which state.
-//! 2. `findings.rs` reads the wanted and the living version of each key. To undo single edits of an object,
-//!    `merge.rs` reverses them field by field.
-//! 3. `verdict.rs` decides about one key: write it, or leave it out. Each write becomes a `KeyAction`.
+//! 1. `scope.rs` is the request: the changes that `chosen.rs` has selected, or a moment.
+//! 2. `dependents.rs` adds what belongs to each `deletion.rs`, and `strays.rs` names what only may.
+//! 3. `reversal.rs` finds what each key would be without those changes, and `findings.rs` what it was at the moment.
+//!    `merge.rs` reverses the edit of an object field by field.
+//! 4. `verdict.rs` decides about one key: write it, or leave it out. `plan.rs` makes each write a `KeyAction`.
 //!    A large plan keeps only facts about its values, and `values.rs` reads them again.
-//! 4. `plan.rs` adds the dependents of restored objects, and finds their versions before the deletion.
 //! 5. `surroundings.rs` reads the facts around those keys once, and then withholds what could harm a cluster.
 //!    `left_out.rs` lists the reasons to leave a key out, and `tests/reasons.rs` has an example of each.
 //! 6. `preview.rs` shows the plan, and `writing.rs` writes it in transactions, guarded by each key's `mod_revision`.
@@ -13,10 +13,11 @@
 //! 7. `verification.rs` watches whether Kubernetes deletes or changes the written objects again.
 
 mod addresses;
+pub(crate) mod chosen;
 mod claims;
 mod data_owners;
 mod definitions;
-mod deletion_start;
+mod deletion;
 mod dependents;
 mod encryption;
 mod families;
@@ -27,11 +28,10 @@ mod helm;
 pub(crate) mod key_action;
 mod kubectl;
 pub(crate) mod last_change;
-mod last_values;
 mod late_owners;
 mod late_rollouts;
 pub(crate) mod leased;
-mod left_out;
+pub(crate) mod left_out;
 mod managers;
 mod merge;
 mod opaque;
@@ -44,8 +44,8 @@ mod references;
 pub(crate) mod reversal;
 mod running_deletions;
 pub(crate) mod scope;
+mod strays;
 mod surroundings;
-mod teardowns;
 #[cfg(test)]
 mod tests;
 pub(crate) mod undo_command;

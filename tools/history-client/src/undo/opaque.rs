@@ -1,17 +1,15 @@
 //! The rules for objects that cannot be read, such as encrypted ones. Only their keys and revisions are known.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
-use objects::ReadableValue;
 use objects::keys::{KubeRegistry, NAMESPACES};
 
-use super::deletion_start::{LEAD_MS, SPAN_MS};
+use super::deletion::LEAD_MS;
 use super::key_action::KeyAction;
 use super::owners::last_change;
-use crate::history::bookkeeping::undo_time;
 use crate::history::facts::{ObjectFacts, OwnerLink};
-use crate::{ApiClient, ClientError, KeySelection, UndoPlan, UndoScope, pb};
+use crate::{ApiClient, ClientError, UndoKind, UndoPlan, UndoScope};
 
 /// Opaque objects that may be owners. Their uids cannot be read, so an `ownerReference` finds them by kind and name.
 pub(super) struct OpaqueOwners<T>(HashMap<String, Vec<(Bytes, T)>>);
@@ -28,14 +26,16 @@ impl<T> OpaqueOwners<T> {
     }
 
     pub(super) fn find(&self, registry: &KubeRegistry, dependent: &[u8], link: &OwnerLink) -> Option<&T> {
-        let namespace = registry.parse(dependent)?.namespace;
-        let is_meant = |key: &Bytes| {
-            registry.parse(key).is_some_and(|owner| {
-                owner.has_type(&link.kind.to_lowercase()) && (owner.namespace.is_none() || owner.namespace == namespace)
-            })
-        };
-        self.0.get(&link.name)?.iter().find(|(key, _)| is_meant(key)).map(|(_, value)| value)
+        self.0.get(&link.name)?.iter().find(|(key, _)| is_owner(registry, key, dependent, link)).map(|(_, value)| value)
     }
+}
+
+/// True if a link that has the name of an opaque object means that object.
+pub(super) fn is_owner(registry: &KubeRegistry, key: &[u8], dependent: &[u8], link: &OwnerLink) -> bool {
+    registry.parse(key).zip(registry.parse(dependent)).is_some_and(|(owner, dependent)| {
+        owner.has_type(&link.kind.to_lowercase())
+            && (owner.namespace.is_none() || owner.namespace == dependent.namespace)
+    })
 }
 
 /// Gives the opaque objects that come back the uids by which their readable dependents name them.
@@ -48,38 +48,6 @@ pub(super) fn identify_owners(registry: &KubeRegistry, actions: &mut [KeyAction]
             action.uid.clone_from(&link.uid);
         }
     }
-}
-
-/// Of some opaque keys that are missing, those that may have been deleted with an object that comes back.
-pub(super) async fn possible_dependents(
-    client: &ApiClient,
-    scope: &UndoScope,
-    nearby: &KeySelection,
-    plan: &UndoPlan,
-    candidates: Vec<Bytes>,
-) -> Result<Vec<Bytes>, ClientError> {
-    if candidates.is_empty() {
-        return Ok(candidates);
-    }
-
-    let owners: Vec<&KeyAction> = plan.actions.iter().filter(|action| action.revives.is_some()).collect();
-    let keys = owners.iter().map(|action| &action.key).chain(&candidates);
-    let mut deleted_ms: BTreeMap<&Bytes, Option<u64>> = keys.map(|key| (key, None)).collect();
-    let mut deletions = client.deletions(&nearby.keys, scope.to + 1, scope.now).await?;
-    while let Some(pb::Change { key, after, moment, .. }) = deletions.next().await? {
-        if let Some(time_ms) = deleted_ms.get_mut(&key).filter(|_| after.is_none()) {
-            *time_ms = moment.map(|moment| moment.time_ms).filter(|time_ms| *time_ms > 0);
-        }
-    }
-
-    // The dependents of a terminating owner go first, the others soon after it. An unknown time excludes nothing.
-    let is_near = |key: &Bytes, owner: &KeyAction| {
-        let time_of = |key| deleted_ms.get(key).copied().flatten();
-        let lead_ms = if owner.facts.is_object && !owner.facts.is_terminating { 0 } else { SPAN_MS };
-        let times = time_of(key).zip(time_of(&owner.key));
-        times.is_none_or(|(own_ms, owner_ms)| own_ms + lead_ms >= owner_ms && own_ms <= owner_ms + SPAN_MS)
-    };
-    Ok(candidates.iter().filter(|key| owners.iter().any(|owner| is_near(key, owner))).cloned().collect())
 }
 
 /// The living, opaque namespaces of revived objects that were written since the undo's moment, each with that time.
@@ -118,10 +86,14 @@ pub(super) fn may_be_terminating(scope: &UndoScope, plan: &UndoPlan, namespace: 
 }
 
 /// The objects that seem to be made anew, but that an earlier undo has restored.
-pub(super) async fn restored(client: &ApiClient, now: i64, plan: &UndoPlan) -> Result<HashSet<Bytes>, ClientError> {
+pub(super) async fn restored(
+    client: &ApiClient,
+    scope: &UndoScope,
+    plan: &UndoPlan,
+) -> Result<HashSet<Bytes>, ClientError> {
     let mut restored = HashSet::new();
-    for (key, _) in plan.left_out.iter().filter(|(_, why)| why.is_replacement()) {
-        let Some(living) = client.get(key.clone(), now).await? else { continue };
+    for (key, _) in plan.left_out.iter().filter(|(_, why)| scope.kind == UndoKind::Moment && why.is_replacement()) {
+        let Some(living) = client.get(key.clone(), scope.now).await? else { continue };
         if is_by_undo(client, key, living.create_revision).await?
             || is_by_undo(client, key, living.mod_revision).await?
         {
@@ -131,23 +103,12 @@ pub(super) async fn restored(client: &ApiClient, now: i64, plan: &UndoPlan) -> R
     Ok(restored)
 }
 
-/// True if a write has the undo's manager, or the bytes of an earlier write: an apiserver gives each object its own uid,
-/// and each encryption its own nonce.
-pub(super) async fn is_by_undo(client: &ApiClient, key: &Bytes, revision: i64) -> Result<bool, ClientError> {
+/// True if an undo wrote the value that a key has at a revision. It may have repeated that write without its mark.
+async fn is_by_undo(client: &ApiClient, key: &Bytes, revision: i64) -> Result<bool, ClientError> {
     let mut versions = client.back_from(key.clone(), revision);
-    let written = match versions.next().await {
-        // The write is older than the kept history.
-        Err(refusal) if rpc_wire::status::oldest_retained_in(&refusal).is_some() => None,
-        found => found?.and_then(|change| change.after),
-    };
-    let Some(written) = written else { return Ok(false) };
-    if undo_time(&ReadableValue::of(&written.value)).is_some() {
-        return Ok(true);
-    }
-
     while let Some(change) = versions.next().await? {
-        if change.after.is_some_and(|earlier| earlier.value == written.value) {
-            return Ok(true);
+        if change.is_by_undo || change.before.map(|kv| kv.value) != change.after.map(|kv| kv.value) {
+            return Ok(change.is_by_undo);
         }
     }
     Ok(false)

@@ -77,9 +77,12 @@ pub(super) fn leave_orphans_out(
     plan.warnings.retain(|(key, _)| written.contains(key) || !planned.contains(key));
     for (key, why) in &plan.left_out {
         if contains_data(scope.selection.registry.folder(key))
-            && (planned.contains(key) || matches!(why, LeftOutReason::OwnerGone(_) | LeftOutReason::OwnerLived(_)))
+            && matches!(why, LeftOutReason::OwnerGone(_) | LeftOutReason::Owned(_))
         {
-            plan.warnings.push((key.clone(), format!("it is left out, and no controller brings its data back: {why}")));
+            plan.warnings.push((
+                key.clone(),
+                format!("it is left out, and no controller brings its data back: {}", why.cause()),
+            ));
         }
     }
 }
@@ -140,11 +143,12 @@ fn settle_orphan(scope: &UndoScope, plan: &mut UndoPlan, mut orphan: KeyAction) 
     if scope.selection.names(&orphan.key)
         && let Some(value) = orphan.values.as_ref().and_then(|held| objects::without_owners(held.value.as_ref()?))
     {
-        plan.warnings.push((orphan.key.clone(), format!("{why}; it comes back without ownerReferences")));
+        plan.warnings.push((orphan.key.clone(), format!("{}; it comes back without ownerReferences", why.cause())));
         orphan.facts.owners.clear();
         orphan.set_value(value.into());
         return plan.actions.push(orphan);
     }
+    let why = if scope.changes.is_explicit(&orphan.key) { LeftOutReason::Orphan(owners.join(", ")) } else { why };
     plan.left_out.push((orphan.key, why));
 }
 
@@ -186,12 +190,14 @@ async fn built_in_owner(
     Ok(last.is_some_and(|last| ObjectFacts::of(&last.value).uid == link.uid).then_some(key))
 }
 
-/// The uids of the living objects that have the names in these links of dependents, with the revisions of their creation.
+/// The uids of the living objects that have the names in these links of dependents.
+///
+/// An owner that the user may not read counts as living. If it is not, the check after the undo names its dependent.
 pub(super) async fn living_owners(
     client: &ApiClient,
     scope: &UndoScope,
     links: &[(Bytes, OwnerLink)],
-) -> Result<HashMap<String, i64>, ClientError> {
+) -> Result<HashSet<String>, ClientError> {
     let registry = &scope.selection.registry;
     let by_uid: HashMap<&str, _> =
         links.iter().map(|(dependent, link)| (link.uid.as_str(), (dependent, link))).collect();
@@ -206,19 +212,19 @@ pub(super) async fn living_owners(
         }
     }
     if !names.is_empty() {
-        let mut known = client.known(containing(registry, "")).await?;
+        let Some(mut known) = if_permitted(client.known(containing(registry, "")).await)? else {
+            return Ok(by_uid.into_keys().map(str::to_owned).collect());
+        };
         while let Some(found) = known.next().await? {
             let has_name = registry.parse(&found.key).is_some_and(|object| names.contains(object.name));
             keys.extend((has_name && found.after.is_some()).then_some((found.key, scope.now)));
         }
     }
-    let owners = client.read_each(&keys, |kv| (ObjectFacts::of(&kv.value), kv.create_revision)).await?;
+    let owners = client.read_each(&keys, |kv| ObjectFacts::of(&kv.value)).await?;
 
-    let opaque_owners = keys.iter().zip(&owners).filter(|(_, (facts, _))| facts.is_opaque);
-    let opaque_owners =
-        OpaqueOwners::new(registry, opaque_owners.map(|((key, _), (_, created))| (key.clone(), *created)));
-    let by_name =
-        links.iter().filter_map(|(key, link)| Some((link.uid.clone(), *opaque_owners.find(registry, key, link)?)));
-    let living = owners.into_iter().filter(|(facts, _)| facts.is_object && !facts.is_terminating);
-    Ok(living.map(|(facts, created)| (facts.uid, created)).chain(by_name).collect())
+    let opaque_owners = keys.iter().zip(&owners).filter(|(_, facts)| facts.is_opaque);
+    let opaque_owners = OpaqueOwners::new(registry, opaque_owners.map(|((key, _), _)| (key.clone(), ())));
+    let by_name = links.iter().filter(|(key, link)| opaque_owners.find(registry, key, link).is_some());
+    let living = owners.into_iter().filter(|facts| facts.is_object && !facts.is_terminating);
+    Ok(living.map(|facts| facts.uid).chain(by_name.map(|(_, link)| link.uid.clone())).collect())
 }

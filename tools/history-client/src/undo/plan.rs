@@ -15,12 +15,11 @@ use super::surroundings::Surroundings;
 use super::values::{ActionValues, ValueFacts, ValueUse};
 use super::verdict::{KeyVerdict, VersionPair, changed_fields};
 use super::writing::HEAD_START;
-use super::{claims, deletion_start, dependents, families, gaps, generations, late_owners, reversal};
+use super::{claims, dependents, families, generations, late_owners, reversal, strays};
 use crate::client::detached;
 use crate::history::bookkeeping::is_bookkeeping;
 use crate::history::facts::{ActionKind, MADE_AT_ONCE, ObjectFacts};
-use crate::history::helm_records::release_of;
-use crate::{ApiClient, ClientError, Dependents, is_secret, pb};
+use crate::{ApiClient, ChosenChanges, ClientError, is_secret, pb};
 
 /// A plan with so many actions reserves the capacity for so many more.
 const LARGE_PLAN_ACTIONS: usize = 1 << 13;
@@ -55,34 +54,49 @@ impl UndoPlan {
         scope: &UndoScope,
         mut progress: impl FnMut(usize),
     ) -> Result<UndoPlan, ClientError> {
-        let mut plan = UndoPlan { to: scope.to, scope: Some(scope.clone()), ..UndoPlan::default() };
+        let mut plan = UndoPlan::default();
+        let scope = &dependents::complete(client, scope, &mut plan).await?;
         let mut compared = 0;
-        findings::each(client, scope, &scope.selection, |finding| {
+        let mut add = |finding| {
             plan.add_finding(scope, finding);
             compared += 1;
             progress(compared);
-        })
-        .await?;
+        };
+        match scope.kind {
+            UndoKind::Changes => {
+                reversal::each(client, scope, &mut add).await?;
+                plan.add_unchosen(scope);
+                strays::name_in_helm_runs(client, scope, &mut plan).await?;
+            }
+            UndoKind::Moment => {
+                findings::each_difference(client, scope, &scope.selection, &mut add).await?;
+                dependents::add_at_moment(client, scope, &mut plan).await?;
+            }
+        }
+        plan.to = scope.to;
+        plan.scope = Some(scope.clone());
 
-        plan.complete_revivals(client, scope).await?;
+        claims::add_scaled_down(client, scope, &mut plan).await?;
+        plan.actions.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+        generations::find_highest(client, scope, &mut plan.actions).await?;
+        plan.review_revived(scope);
         reversal::find_earlier_lives(client, scope, &mut plan).await?;
         let surroundings = Surroundings::read(client, scope, &plan).await?;
         plan.withhold_harm(scope, surroundings);
         plan.warn_of_opaque_values();
-        gaps::name(client, scope, &mut plan).await?;
         plan.prepare_writes(client, scope).await?;
         Ok(plan)
     }
 
-    /// Settles which deleted objects return, and in which version. Each pass needs the one before it.
-    async fn complete_revivals(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), ClientError> {
-        dependents::add(client, scope, self).await?;
-        claims::add_scaled_down(client, scope, self).await?;
-        self.actions.sort_unstable_by(|one, other| one.key.cmp(&other.key));
-        deletion_start::rewind(client, scope, self).await?;
-        generations::find_highest(client, scope, &mut self.actions).await?;
-        self.review_revived(scope);
-        Ok(())
+    /// Adds the keys that the selection has passed over, or may have missed.
+    fn add_unchosen(&mut self, scope: &UndoScope) {
+        let ChosenChanges { keys, left_out, lost, .. } = &*scope.changes;
+        let left_out = left_out.iter().map(|(key, why)| KeyFinding::LeftOut(key.clone(), why.clone()));
+        for finding in left_out.chain(lost.iter().map(|(key, why)| KeyFinding::Lost(key.clone(), *why))) {
+            if !keys.contains_key(finding.key()) {
+                self.add_finding(scope, finding);
+            }
+        }
     }
 
     /// Orders the actions and completes their values. The sort needs the order of `leave_orphans_out` and the stages of
@@ -120,29 +134,30 @@ impl UndoPlan {
     }
 
     /// Checks each object that comes back against the version that is written, which may be earlier than `scope.to`.
-    fn review_revived(&mut self, scope: &UndoScope) {
+    pub(super) fn review_revived(&mut self, scope: &UndoScope) {
         self.actions.retain(|action| {
             let folder = scope.selection.registry.folder(&action.key);
             if action.revives.is_none() {
                 return true;
             }
-            if let Some(why) = action.facts.why_left_out(folder, ActionKind::Revive)
-                && !scope.selection.names(&action.key)
+            let upkeep = if scope.selection.names(&action.key) {
+                None
+            } else {
+                action.facts.why_left_out(folder, ActionKind::Revive)
+            };
+            if let Some(why) = upkeep
+                .or_else(|| scope.changes.unknown_starts.get(&action.key).cloned().map(LeftOutReason::UnknownStart))
             {
                 self.warnings.retain(|(key, _)| *key != action.key);
                 self.left_out.push((action.key.clone(), why));
                 return false;
             }
+            self.warnings
+                .extend(scope.changes.guessed_starts.get(&action.key).map(|text| (action.key.clone(), text.clone())));
             let warning = match folder {
                 "jobs" if action.facts.has_work_left => "the Job had not finished then, so it will run again",
                 "cronjobs" if action.facts.has_work_left && action.guard == 0 => {
                     "if a run of the CronJob was due since then, it starts at once"
-                }
-                "statefulsets" if scope.dependents == Dependents::Unchecked => {
-                    "claims that were deleted with it do not come back: `sternpost undo` restores both"
-                }
-                _ if scope.dependents == Dependents::Unchecked && often_has_dependents(folder) => {
-                    "objects that were deleted with it do not come back: `sternpost undo TYPE/NAME` restores both"
                 }
                 _ => return true,
             };
@@ -154,6 +169,9 @@ impl UndoPlan {
     pub(super) fn add_finding(&mut self, scope: &UndoScope, finding: KeyFinding) {
         match finding {
             KeyFinding::Change(change) => self.add(scope, *change),
+            _ if scope.except.contains(finding.key()) => {
+                self.left_out.push((finding.key().clone(), LeftOutReason::Excepted))
+            }
             KeyFinding::LeftOut(key, why) => self.left_out.push((key, why)),
             KeyFinding::Lost(key, why) => self.lost.push((key, why)),
         }
@@ -165,6 +183,9 @@ impl UndoPlan {
         match (pair.kind, pair.verdict()) {
             (_, KeyVerdict::Same) => {}
             (_, KeyVerdict::SameInSubstance) => self.same_in_substance += 1,
+            _ if scope.except.contains(&change.key) => {
+                self.left_out.push((detached(&change.key), LeftOutReason::Excepted))
+            }
             (ActionKind::Delete, verdict) if !scope.delete_new => {
                 self.spared_new += usize::from(matches!(verdict, KeyVerdict::Write(_)))
             }
@@ -182,7 +203,7 @@ impl UndoPlan {
 
     fn add_action(&mut self, scope: &UndoScope, change: pb::Change, pair: VersionPair<'_>, value: Option<Bytes>) {
         let pb::Change { key, before, after, moment, .. } = change;
-        let key = scope.changes.0.get_key_value(&key).map_or_else(|| detached(&key), |(chosen, _)| chosen.clone());
+        let key = scope.changes.keys.get_key_value(&key).map_or_else(|| detached(&key), |(chosen, _)| chosen.clone());
         let is_container = scope.selection.is_container(&key);
         for (applies, text) in [
             (
@@ -206,18 +227,8 @@ impl UndoPlan {
             }
         }
 
-        let before_change = moment.map_or(scope.now, |moment| moment.revision - 1);
+        let as_of = moment.map_or(scope.to, |moment| moment.revision - 1);
         let reverses = scope.changes.revisions_of(&key);
-        // Any write before an opaque object's deletion may have begun it. Helm's batch has that write.
-        let is_lone_deletion = pair.kind == ActionKind::Revive
-            && reverses.as_ref().is_some_and(|revisions| revisions.first() == revisions.last())
-            && release_of(&key).is_none();
-        let (as_of, deleted) = match scope.kind {
-            UndoKind::Moment => (scope.to, None),
-            UndoKind::Changes if pair.old.is_opaque && is_lone_deletion => (before_change, moment),
-            UndoKind::Changes => (before_change, None),
-            UndoKind::Deletions => (before_change, moment),
-        };
         let updated_generation = pair.updated_generation();
         let VersionPair { mut old, new, kind, .. } = pair;
         let old_uid = std::mem::take(&mut old.uid);
@@ -240,9 +251,8 @@ impl UndoPlan {
             revives: if kind == ActionKind::Revive { before.as_ref().map(|kv| kv.create_revision) } else { None },
             reverses,
             as_of,
-            valid_at: as_of,
             mod_revision: before.as_ref().map_or(0, |kv| kv.mod_revision),
-            deleted,
+            deleted: if kind == ActionKind::Revive { moment } else { None },
             highest_generation: old.generation,
             is_deletion: value.is_none(),
             values,
@@ -261,11 +271,6 @@ impl UndoPlan {
         }
         self.actions.push(action);
     }
-}
-
-/// True for namespaces, definitions, custom resources, and the workloads that own their rollouts.
-fn often_has_dependents(folder: &str) -> bool {
-    [NAMESPACES, "deployments", "daemonsets"].contains(&folder) || folder.contains('.')
 }
 
 impl KeyAction {
@@ -293,11 +298,6 @@ impl KeyAction {
     /// The action's line in a plan.
     pub fn line(&self) -> String {
         let key = escaped_line(&self.key);
-        let skipped = match self.skipped_writes {
-            0 => String::new(),
-            1 => " (skips 1 write of its deletion)".to_owned(),
-            count => format!(" (skips {count} writes of its deletion)"),
-        };
         let owners = match &self.late_owners {
             Some(late) => format!(" (gets its ownerReferences {} s later)", late.delay.as_secs()),
             None if self.stage == UndoStage::Rollout => {
@@ -306,8 +306,8 @@ impl KeyAction {
             None => String::new(),
         };
         match (self.deletes(), self.guard) {
-            (false, 0) => format!("restore   {key}{}{skipped}{owners}", self.grant()),
-            (false, guard) => format!("put back  {key} (now at revision {guard}){}{skipped}", self.grant()),
+            (false, 0) => format!("restore   {key}{}{owners}", self.grant()),
+            (false, guard) => format!("put back  {key} (now at revision {guard}){}", self.grant()),
             (true, guard) => format!("delete    {key} (now at revision {guard})"),
         }
     }

@@ -1,7 +1,10 @@
 //! A plan as its reader gets it: the counts, then the steps that destroy data or grant access, then the rest.
 
+use std::fmt;
+
 use bytes::Bytes;
 use objects::{ReadableValue, escaped_line, escaped_text, has_kubernetes_magic};
+use serde::Serialize;
 
 use super::generations;
 use super::key_action::{KeyAction, UndoPlan};
@@ -22,24 +25,46 @@ pub fn legible(stored: &Bytes) -> Bytes {
     escaped_text(stored).into()
 }
 
-impl UndoPlan {
-    /// As in `restores 299, overwrites 1, deletes 2`.
-    pub fn counts(&self) -> String {
-        let deletions = self.actions.iter().filter(|action| action.deletes()).count();
-        let overwrites = self.actions.iter().filter(|action| !action.deletes() && action.overwrites()).count();
-        let restores = self.key_count() - deletions - overwrites;
+/// The numbers of keys in a plan. They print as `restores 299, overwrites 1, deletes 2`.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct PlanCounts {
+    restores: usize,
+    overwrites: usize,
+    deletes: usize,
+    spares: usize,
+    withholds: usize,
+    /// The RBAC bindings that return.
+    bindings: usize,
+}
 
-        let mut counts = format!("restores {restores}, overwrites {overwrites}, deletes {deletions}");
-        let bindings = self.actions.iter().filter(|action| action.returns_binding).count();
-        let withheld = self.withheld_keys().count() + self.lost.len();
-        if withheld > 0 {
-            counts += &format!(", withholds {withheld}");
+impl fmt::Display for PlanCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let PlanCounts { restores, overwrites, deletes, spares, withholds, bindings } = *self;
+        write!(f, "restores {restores}, overwrites {overwrites}, deletes {deletes}")?;
+        for (verb, count) in [("spares", spares), ("withholds", withholds)] {
+            if count > 0 {
+                write!(f, ", {verb} {count}")?;
+            }
         }
         if bindings > 0 {
-            counts +=
-                &format!("; grants access through {bindings} RBAC binding{}", if bindings > 1 { "s" } else { "" });
+            write!(f, "; grants access through {bindings} RBAC binding{}", if bindings > 1 { "s" } else { "" })?;
         }
-        counts
+        Ok(())
+    }
+}
+
+impl UndoPlan {
+    pub fn counts(&self) -> PlanCounts {
+        let deletes = self.actions.iter().filter(|action| action.deletes()).count();
+        let overwrites = self.actions.iter().filter(|action| !action.deletes() && action.overwrites()).count();
+        PlanCounts {
+            restores: self.key_count() - deletes - overwrites,
+            overwrites,
+            deletes,
+            spares: self.spared_keys().count(),
+            withholds: self.withheld_keys().count() + self.lost.len(),
+            bindings: self.actions.iter().filter(|action| action.returns_binding).count(),
+        }
     }
 
     /// Visits each action of a plan that is not written yet, the risky ones first, for its line and its fields.

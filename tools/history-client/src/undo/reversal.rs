@@ -2,106 +2,108 @@
 //!
 //! A user's later write is a conflict even if it leaves the same value: somebody has chosen that value again. Only the
 //! writes that an undo has taken back do not count, so several batches of one key can be undone in turn.
+//!
+//! If later writes have left nothing of the changes, the key is *spared* instead: there is nothing to take back.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use objects::{FieldChange, ReadableValue, escaped_line};
 use rpc_wire::pb::mvccpb::KeyValue;
+use serde_json::Value;
 
+use super::chosen::ChosenKey;
 use super::findings::KeyFinding;
 use super::left_out::{LeftOutReason, LossReason};
 use super::merge::{Scaler, reverse_edit};
 use super::verdict::lease_of;
-use crate::client::{READS_AT_ONCE, detached, is_cheaper_in_order};
-use crate::history::bookkeeping::{MANAGERS, REPLICAS, UNDO_MANAGER, is_bookkeeping, is_edit};
-use crate::history::facts::{ObjectFacts, text};
+use crate::client::{READS_AT_ONCE, detached, if_permitted};
+use crate::history::bookkeeping::{REPLICAS, is_bookkeeping, is_edit};
+use crate::history::facts::ObjectFacts;
 use crate::history::story::compared;
-use crate::{
-    ApiClient, ChangeStory, ClientError, KeySelection, RevisionSet, UndoKind, UndoPlan, UndoScope, is_secret, pb,
-};
+use crate::{ApiClient, ChangeStory, ClientError, RevisionSet, UndoKind, UndoPlan, UndoScope, is_secret, pb};
 
 /// A conflict names this many fields, and shows values up to this length.
 const CONFLICTS_MAX: usize = 5;
 const SHOWN_BYTES_MAX: usize = 160;
+pub(super) const CREATED_ANEW: &str = "created it anew";
 
-/// The revisions to reverse, by key, in order. Clones share them.
-#[derive(Clone, Debug, Default)]
-pub struct ChosenChanges(pub(super) Arc<BTreeMap<Bytes, Vec<i64>>>);
-
-impl ChosenChanges {
-    /// The changes that `history` lists for these keys and revisions.
-    pub async fn find(
-        client: &ApiClient,
-        selection: &KeySelection,
-        revisions: &RevisionSet,
-    ) -> Result<ChosenChanges, ClientError> {
-        let request = pb::VersionsRequest {
-            keys: Some(selection.keys.clone()),
-            from: revisions.first(),
-            upto: revisions.last(),
-            in_order: is_cheaper_in_order(&selection.keys, revisions.first(), revisions.last()),
-            marks_corrupt: true,
-            ..Default::default()
-        };
-
-        let mut chosen = ChosenChanges::default();
-        let mut versions = client.versions(request).await?;
-        while let Some(change) = versions.next().await? {
-            if selection.has(&change.key) && revisions.contains(change.moment.unwrap_or_default().revision) {
-                let story = ChangeStory::new(change);
-                if story.is_by_user(client, selection).await? {
-                    chosen.add(&story.change.key, story.revision());
-                }
-            }
-        }
-        Ok(chosen)
-    }
-
-    pub fn add(&mut self, key: &[u8], revision: i64) {
-        let revisions = Arc::make_mut(&mut self.0).entry(detached(key)).or_insert_with(|| Vec::with_capacity(1));
-        if let Err(place) = revisions.binary_search(&revision) {
-            revisions.insert(place, revision);
-        }
-    }
-
-    pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        self.0.keys()
-    }
-
-    pub fn count(&self) -> usize {
-        self.0.values().map(Vec::len).sum()
-    }
-
-    pub fn revisions_of(&self, key: &[u8]) -> Option<RevisionSet> {
-        let mut revisions = self.0.get(key)?.iter().copied();
-        let first = revisions.next()?;
-        let mut set = RevisionSet::span(first, first);
-        revisions.for_each(|revision| set.push(revision - 1, revision));
-        Some(set)
-    }
-}
+/// More keys than this are worth a pass over the deletions of the selection.
+const SINGLE_READS_MAX: usize = 64;
+/// A longer text may have parts that are edited one by one.
+const WORD_BYTES_MAX: usize = 128;
 
 pub(super) async fn each(
     client: &ApiClient,
     scope: &UndoScope,
     visit: &mut impl FnMut(KeyFinding),
 ) -> Result<(), ClientError> {
-    for some in Vec::from_iter(scope.changes.0.iter()).chunks(READS_AT_ONCE) {
-        let walks: Vec<_> = some.iter().map(|(key, revisions)| reverse_key(client, scope, key, revisions)).collect();
+    let chosen = &scope.changes.keys;
+    let done =
+        if chosen.len() > SINGLE_READS_MAX { each_deletion(client, scope, visit).await? } else { HashSet::new() };
+    for some in Vec::from_iter(chosen.iter().filter(|(key, _)| !done.contains(key))).chunks(READS_AT_ONCE) {
+        let walks = Vec::from_iter(some.iter().map(|(key, chosen)| reverse_key(client, scope, key, chosen)));
         try_join_all(walks).await?.into_iter().for_each(&mut *visit);
     }
     Ok(())
+}
+
+/// Most keys of a large undo have one deletion as their only chosen change. Two streams decide those: one for the keys
+/// that are still missing, and one for those that are back. Returns the keys that it has visited.
+async fn each_deletion<'a>(
+    client: &ApiClient,
+    scope: &'a UndoScope,
+    visit: &mut impl FnMut(KeyFinding),
+) -> Result<HashSet<&'a Bytes>, ClientError> {
+    let mut done = HashSet::new();
+    let keys = &scope.selection.keys;
+    let Some((first, last)) = scope.changes.span() else { return Ok(done) };
+    let Some(mut deletions) = if_permitted(client.deletions(keys, first, last).await)? else { return Ok(done) };
+
+    let mut made_again = HashMap::new();
+    while let Some(change) = deletions.next().await? {
+        if let Some((key, chosen)) = scope.changes.keys.get_key_value(&change.key)
+            && chosen.revisions == [change.moment.unwrap_or_default().revision]
+            && let Some(deleted) = change.before.as_ref().filter(|_| !change.before_is_corrupt)
+        {
+            if change.is_made_again {
+                made_again.insert(key, (chosen, deleted.mod_revision));
+            } else {
+                done.insert(key);
+                visit(KeyFinding::Change(Box::new(change)));
+            }
+        }
+    }
+    if made_again.len() <= SINGLE_READS_MAX {
+        return Ok(done);
+    }
+
+    let mut differences = client.differences_past_corruption(keys, first - 1, scope.now).await?;
+    while let Some(mut change) = differences.next().await? {
+        if let Some((key, (chosen, written))) = made_again.remove_entry(&change.key)
+            && let Some(deleted) = change.before.as_ref().filter(|deleted| deleted.mod_revision == written)
+            && let Some(living) = change.after.take().filter(|living| !change.after_is_corrupt && is_alive(living))
+            && (is_same_object(deleted, &living)
+                || (living.version == 1 && !ObjectFacts::of(&living.value).is_of_apiserver()))
+        {
+            let state = Some(living.clone());
+            let mut reversal = KeyReversal { state, is_implied: chosen.is_implied, ..KeyReversal::default() };
+            reversal.reverse(&change);
+            done.insert(key);
+            visit(reversal.finding(scope, key.clone(), Some(living), None));
+        }
+    }
+    Ok(done)
 }
 
 pub(super) async fn reverse_key(
     client: &ApiClient,
     scope: &UndoScope,
     key: &Bytes,
-    revisions: &[i64],
+    chosen: &ChosenKey,
 ) -> Result<KeyFinding, ClientError> {
+    let revisions = &chosen.revisions;
     let lost = |why| Ok(KeyFinding::Lost(key.clone(), why));
     let mut walk = client.back_from(key.clone(), scope.now);
     let Some(mut change) = walk.next().await? else { return lost(LossReason::NotKept) };
@@ -110,16 +112,14 @@ pub(super) async fn reverse_key(
     }
 
     let living = change.after.clone();
-    let mut reversal = KeyReversal { state: living.clone(), ..KeyReversal::default() };
-    let alone = KeySelection::key(scope.selection.registry.clone(), key.clone());
+    let mut reversal = KeyReversal { state: living.clone(), is_implied: chosen.is_implied, ..KeyReversal::default() };
+    let alone = scope.selection.of_key(key.clone());
     let mut left = revisions.len();
     // The changes only scaled the object, and an autoscaler has done so since.
     let mut is_overtaken = true;
     let moment = loop {
         if revisions.binary_search(&change.moment.unwrap_or_default().revision).is_ok() {
-            if let Err(why) = reversal.reverse(&change) {
-                return lost(why);
-            }
+            reversal.reverse(&change);
             is_overtaken &= reversal.scaler == Some(Scaler::Autoscaler) && only_scales(&change);
             left -= 1;
             if left == 0 {
@@ -140,7 +140,10 @@ pub(super) async fn reverse_key(
     };
 
     if is_overtaken {
-        return Ok(KeyFinding::LeftOut(key.clone(), LeftOutReason::Controlled("an autoscaler".to_owned())));
+        return Ok(KeyFinding::LeftOut(
+            key.clone(),
+            LeftOutReason::Spared("of an autoscaler has scaled it".to_owned()),
+        ));
     }
     Ok(reversal.finding(scope, key.clone(), living, moment))
 }
@@ -168,10 +171,9 @@ pub(super) async fn find_earlier_lives(
                 format!("to get its earlier life back instead, also undo its deletion, revision {}", deleted.revision);
             plan.warnings.push((action.key.clone(), warning));
 
-            let mut both = ChosenChanges::default();
-            let chosen = scope.changes.0.get(&action.key).into_iter().flatten();
-            chosen.chain([&deleted.revision]).for_each(|revision| both.add(&action.key, *revision));
-            action.with_earlier_life = both.revisions_of(&action.key).map(Box::new);
+            let chosen = scope.changes.keys.get(&action.key).into_iter().flat_map(|chosen| &chosen.revisions);
+            action.with_earlier_life =
+                RevisionSet::of([&deleted.revision].into_iter().chain(chosen).copied()).map(Box::new);
         }
     }
     Ok(())
@@ -182,6 +184,8 @@ pub(super) async fn find_earlier_lives(
 pub(super) struct KeyReversal {
     /// The key without the changes that are reversed so far. A conflict is resolved as `--force` would.
     pub(super) state: Option<KeyValue>,
+    /// As in `ChosenKey`.
+    pub(super) is_implied: bool,
     /// A user has made a later change that stays.
     pub(super) has_other_changes: bool,
     /// The same, without undos and what they took back.
@@ -195,6 +199,12 @@ pub(super) struct KeyReversal {
     pub(super) later_fields: BTreeMap<String, Option<FieldChange>>,
     /// What the newest later edit of the terminating object did.
     pub(super) edit_in_deletion: Option<String>,
+    /// The newest later creation was an undo's.
+    pub(super) is_restored: Option<bool>,
+    /// The key after the newest chosen change, and before the oldest so far.
+    pub(super) chosen_sides: Option<[Option<KeyValue>; 2]>,
+    /// Why `state` is not known.
+    pub(super) loss: Option<LossReason>,
 }
 
 /// A value, or `None` for a missing key.
@@ -203,6 +213,9 @@ pub(super) struct Restored(Option<Bytes>);
 impl KeyReversal {
     /// Takes each later change that stays, newest first.
     fn count_write(&mut self, change: &pb::Change, is_by_user: bool) {
+        if change.after.as_ref().is_some_and(|created| created.version == 1) {
+            self.is_restored.get_or_insert(change.is_by_undo);
+        }
         if self.restored.is_none() && change.is_by_undo {
             self.restored = Some(Restored(change.after.as_ref().map(|kv| detached(&kv.value))));
             return;
@@ -222,17 +235,16 @@ impl KeyReversal {
         self.has_lasting_write || self.restored.is_some()
     }
 
-    /// Takes a later change that stays. An undo's write is no new choice, and only an object's managers tell it apart.
+    /// Takes a later change that stays. An undo's write is no new choice.
     fn pass(&mut self, story: ChangeStory, is_by_user: bool) {
-        let Some(object) = story.value.as_ref().and_then(ReadableValue::object) else { return };
-        if story.change.before.is_none() {
+        if story.value.as_ref().and_then(ReadableValue::object).is_none() || story.change.before.is_none() {
             return;
         }
         if self.edit_in_deletion.is_none() {
             self.edit_in_deletion = edit_in_deletion(&story);
         }
 
-        let is_choice = is_by_user && object.pointer(MANAGERS).is_some() && story.changes.authors != [UNDO_MANAGER];
+        let is_choice = is_by_user && !story.change.is_by_undo;
         for field in story.changes.fields.into_iter().filter(|field| !is_bookkeeping(field)) {
             self.later_fields.entry(field.path.clone()).or_insert(is_choice.then_some(field));
         }
@@ -247,31 +259,40 @@ impl KeyReversal {
         compared(&before.value, &after.value).fields.into_iter().filter_map(again).collect()
     }
 
-    pub(super) fn reverse(&mut self, change: &pb::Change) -> Result<(), LossReason> {
-        if change.before_is_corrupt || change.after_is_corrupt {
-            return Err(LossReason::of_unreadable(change));
-        }
+    pub(super) fn reverse(&mut self, change: &pb::Change) {
         let state = self.state.take().filter(is_alive);
-        self.state =
-            change.before.as_ref().map(|kv| KeyValue { key: Bytes::new(), value: detached(&kv.value), ..kv.clone() });
+        let own = |kv: &KeyValue| KeyValue { key: Bytes::new(), value: detached(&kv.value), ..kv.clone() };
+        self.state = change.before.as_ref().map(own);
+        let newest = self.chosen_sides.take().map_or_else(|| change.after.as_ref().map(own), |[_, after]| after);
+        self.chosen_sides = Some([self.state.clone(), newest]);
+
+        // A key that was created needs no value to go back.
+        let is_creation = change.before.is_none() && change.after.as_ref().is_some_and(|created| created.version == 1);
+        if change.before_is_corrupt || change.after_is_corrupt || (change.before.is_none() && !is_creation) {
+            self.loss = if is_creation { None } else { Some(LossReason::of_unreadable(change)) };
+            match state {
+                Some(_) if change.after.is_none() => self.conflicts.push(CREATED_ANEW.to_owned()),
+                Some(_) if self.has_lasting_write => self.conflicts.push("changed it".to_owned()),
+                _ => {}
+            }
+            return;
+        }
 
         match (&change.before, change.after.clone().filter(is_alive), state) {
-            (None, Some(created), state) if created.version == 1 => {
-                if let Some(state) = state {
-                    self.record_other_changes(&change.key, &created, &state);
-                }
-            }
-            (None, ..) => return Err(LossReason::NotKept),
-            (Some(_), None, None) if self.was_written_again() => {
+            (None, Some(created), Some(state)) => self.record_other_changes(&change.key, &created, &state),
+            (None, ..) => {}
+            (Some(_), None, None) if self.has_lasting_write => {
                 self.conflicts.push("created it anew, and another deleted it".to_owned())
             }
             (Some(_), None, None) => self.conflicts.extend(self.edit_in_deletion.take()),
             (Some(deleted), None, Some(state))
-                if is_same_object(deleted, &state) || is_container_again(deleted, &state) =>
+                if self.is_restored == Some(true)
+                    || is_same_object(deleted, &state)
+                    || is_made_alike(deleted, &state) =>
             {
                 self.state = Some(state)
             }
-            (Some(_), None, Some(_)) => self.conflicts.push("created it anew".to_owned()),
+            (Some(_), None, Some(_)) => self.conflicts.push(CREATED_ANEW.to_owned()),
             (Some(_), Some(_), None) => self.conflicts.push("deleted it".to_owned()),
             (Some(before), Some(after), Some(state)) => {
                 match reverse_edit(&before.value, &after.value, &state.value, self.scaler) {
@@ -284,7 +305,7 @@ impl KeyReversal {
                 }
             }
         }
-        Ok(())
+        self.loss = None;
     }
 
     /// `moment` is that of the oldest reversed change.
@@ -295,17 +316,38 @@ impl KeyReversal {
         living: Option<KeyValue>,
         moment: Option<pb::Moment>,
     ) -> KeyFinding {
+        self.conflicts.dedup();
+        self.conflicts.truncate(CONFLICTS_MAX);
+        let later = self.conflicts.join(", ");
+        let [before, after] = self.chosen_sides.unwrap_or_default().map(|side| side.filter(is_alive));
+        let is_replaced = !later.is_empty() && is_replaced(before.as_ref(), after.as_ref(), living.as_ref());
+        if let Some(why) = self.loss {
+            let is_spared = is_replaced && after.is_none();
+            return if is_spared {
+                KeyFinding::LeftOut(key, LeftOutReason::Spared(later))
+            } else {
+                KeyFinding::Lost(key, why)
+            };
+        }
+
         let is_undone = self.state.as_ref().map(|kv| &kv.value) == living.as_ref().map(|kv| &kv.value);
         // The verdict names the lease, which `--force` does not override.
         let is_leased = scope.leased.objection(lease_of(self.state.as_ref()), lease_of(living.as_ref())).is_some();
-        if self.conflicts.is_empty() || is_undone || is_leased || scope.force {
+        let is_forced = scope.force && !(self.is_implied && is_replaced);
+        if later.is_empty() || is_undone || (is_leased && !is_replaced) || is_forced {
             let change = pb::Change { key, before: self.state, after: living, moment, ..Default::default() };
             return KeyFinding::Change(Box::new(change));
         }
 
-        self.conflicts.dedup();
-        self.conflicts.truncate(CONFLICTS_MAX);
-        KeyFinding::LeftOut(key, LeftOutReason::Conflict(self.conflicts.join(", ")))
+        let folder = scope.selection.registry.folder(&key);
+        // Somebody has deleted a later life that no undo had made.
+        let is_unwanted = self.is_implied && living.is_none() && self.is_restored == Some(false);
+        let why = match before {
+            Some(deleted) if is_replaced && after.is_none() => ObjectFacts::of(&deleted.value).replacement(folder),
+            _ if is_replaced || is_unwanted => LeftOutReason::Spared(later),
+            _ => LeftOutReason::Conflict(later),
+        };
+        KeyFinding::LeftOut(key, why)
     }
 
     /// For a value that goes back as a whole, every later edit is a conflict.
@@ -337,8 +379,41 @@ impl KeyReversal {
     }
 }
 
+/// True if later writes have left nothing of a change: the deleted key exists again, the written key is gone, or each
+/// written field has a value that cannot contain the change.
+fn is_replaced(before: Option<&KeyValue>, after: Option<&KeyValue>, living: Option<&KeyValue>) -> bool {
+    let living = living.filter(|living| is_alive(living));
+    let Some((after, living)) = after.zip(living) else { return after.is_some() != living.is_some() };
+    let is_object = ObjectFacts::of(&after.value).is_of_apiserver();
+    if matches!(ReadableValue::of(&living.value), ReadableValue::Opaque(_)) || (is_object && before.is_none()) {
+        return false;
+    }
+
+    let later = compared(&after.value, &living.value).fields;
+    let mut own = compared(before.map_or(&[], |before| &before.value), &after.value).fields;
+    own.retain(|field| !(is_object && is_bookkeeping(field)));
+    let has_new_value =
+        |own: &FieldChange| later.iter().any(|it| it.path == own.path && !may_build_on(own, it.new.as_ref()));
+    !own.is_empty() && own.iter().all(has_new_value)
+}
+
+/// True for a value with parts, and for a number that may have counted on from the changed one towards the earlier one.
+fn may_build_on(change: &FieldChange, later: Option<&Value>) -> bool {
+    let number =
+        |value: Option<&Value>| value.and_then(|value| value.as_f64().or_else(|| value.as_str()?.parse().ok()));
+    if let [Some(old), Some(new), Some(later)] = [change.old.as_ref(), change.new.as_ref(), later].map(number) {
+        return old.min(new) < later && later < old.max(new);
+    }
+    match later {
+        Some(Value::String(text)) => {
+            text.len() > WORD_BYTES_MAX || text.trim_end().contains(['\n', ',', ';', '&', '=', '{'])
+        }
+        other => other.is_some_and(|value| value.is_array() || value.is_object()),
+    }
+}
+
 /// What a write did to an object that was terminating already, if it is an edit. The undo of the deletion would drop it.
-pub(super) fn edit_in_deletion(story: &ChangeStory) -> Option<String> {
+fn edit_in_deletion(story: &ChangeStory) -> Option<String> {
     let fields = story.edits_in_deletion().into_iter().take(CONFLICTS_MAX);
     let words: Vec<String> = fields.map(|field| conflict_words(field, story.is_of_secret())).collect();
     if words.is_empty() { None } else { Some(words.join(", ")) }
@@ -358,27 +433,53 @@ fn is_alive(version: &KeyValue) -> bool {
     !ObjectFacts::of(&version.value).is_terminating
 }
 
-/// True if reversing these changes of one key, oldest first, would leave its living version as it is.
-pub fn is_undone(changes: &[pb::Change], living: Option<KeyValue>) -> bool {
-    let living = living.filter(is_alive);
-    let mut reversal = KeyReversal { state: living.clone(), ..KeyReversal::default() };
-    changes.iter().rev().all(|change| reversal.reverse(change).is_ok())
-        && match (reversal.state, living) {
+/// What has become of some changes of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangeFate {
+    InForce,
+    /// The key is as it was before them.
+    Undone,
+    /// Later writes have left nothing of them.
+    Replaced,
+    /// They had changed nothing.
+    Idle,
+}
+
+impl ChangeFate {
+    /// For changes of one key, oldest first.
+    pub fn of(changes: &[pb::Change], living: Option<KeyValue>) -> ChangeFate {
+        let living = living.filter(is_alive);
+        let mut reversal = KeyReversal { state: living.clone(), ..KeyReversal::default() };
+        changes.iter().rev().for_each(|change| reversal.reverse(change));
+        let [before, after] = reversal.chosen_sides.unwrap_or_default().map(|side| side.filter(is_alive));
+        let is_known = reversal.loss.is_none();
+
+        let is_same = |old: &Option<KeyValue>, new: &Option<KeyValue>| match (old, new) {
             (Some(old), Some(new)) if ObjectFacts::of(&new.value).is_object => {
                 !is_edit(&compared(&old.value, &new.value))
             }
-            (old, new) => old.map(|kv| kv.value) == new.map(|kv| kv.value),
+            (old, new) => old.as_ref().map(|kv| &kv.value) == new.as_ref().map(|kv| &kv.value),
+        };
+        if is_known && before.is_some() && is_same(&before, &after) {
+            ChangeFate::Idle
+        } else if is_known && is_same(&reversal.state, &living) {
+            ChangeFate::Undone
+        } else if is_replaced(before.as_ref(), after.as_ref(), living.as_ref()) {
+            ChangeFate::Replaced
+        } else {
+            ChangeFate::InForce
         }
+    }
 }
 
-/// True for a namespace or a definition that a tool has made again with all its fields. Its objects do not need its uid.
-fn is_container_again(deleted: &KeyValue, later: &KeyValue) -> bool {
+/// True for an object that a tool has made again with all its fields.
+fn is_made_alike(deleted: &KeyValue, later: &KeyValue) -> bool {
     let is_lost = |field: &FieldChange| {
         field.old.is_some()
             && !is_bookkeeping(field)
             && !["metadata.uid", "metadata.creationTimestamp"].contains(&&*field.path)
     };
-    ["Namespace", "CustomResourceDefinition"].contains(&text(&ReadableValue::of(&later.value).json(), "/kind"))
+    [deleted, later].iter().all(|version| ObjectFacts::of(&version.value).is_object)
         && !compared(&deleted.value, &later.value).fields.iter().any(is_lost)
 }
 

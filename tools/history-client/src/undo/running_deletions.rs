@@ -15,7 +15,7 @@ use super::key_action::KeyAction;
 use crate::client::{detached, if_permitted};
 use crate::history::facts::{CLAIMS, ObjectFacts, VOLUMES, text};
 use crate::history::selection::with_prefix;
-use crate::{ApiClient, KeySelection, SuggestedRetry, UndoKind, UndoPlan, UndoScope};
+use crate::{ApiClient, Dependents, KeySelection, SuggestedRetry, UndoKind, UndoPlan, UndoScope};
 
 /// The wait ends if no object goes for this long. Pods get 30 seconds to shut down.
 const PATIENCE: Duration = Duration::from_secs(45);
@@ -49,7 +49,7 @@ impl UndoPlan {
     /// The steps that finish the undo once it has stopped such deletions: a sentence, and its commands.
     pub fn steps_after_stop(&self, selection: &KeySelection) -> Option<(&'static str, Vec<SuggestedRetry>)> {
         self.stopping(selection).next()?;
-        let commands = self.stopping(selection).filter_map(|action| SuggestedRetry::rest(&selection.registry, action));
+        let commands = self.stopping(selection).filter_map(|action| SuggestedRetry::rest(selection, action));
         let opening =
             "to finish, restart kube-controller-manager, and then list what it may still have deleted, with its undo:";
         Some((opening, commands.collect()))
@@ -63,7 +63,8 @@ impl UndoPlan {
         mut progress: impl FnMut(&[u8], usize),
     ) -> Result<Option<DeletionObstacle>, Status> {
         let selection = &scope.selection;
-        let covers_all = scope.kind == UndoKind::Changes || selection.has_all_dependents();
+        let covers_all = (scope.kind == UndoKind::Changes && scope.dependents == Dependents::Restore)
+            || selection.has_all_dependents();
         for KeyAction { key, .. } in self.stopping(selection) {
             if !covers_all && selection.container.as_ref() != Some(key) {
                 return Ok(Some(DeletionObstacle::NotCovered));

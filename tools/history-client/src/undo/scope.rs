@@ -1,17 +1,21 @@
 //! The request for an undo.
 
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
 use objects::keys::{DEFINITIONS, NAMESPACES};
 
 use crate::history::facts::ObjectFacts;
-use crate::{ApiClient, ChosenChanges, ClientError, KeySelection, LeasedKeys};
+use crate::{ApiClient, ChosenChanges, ClientError, KeySelection, LeasedKeys, RevisionSet};
 
 /// The request for an undo.
 #[derive(Clone, Debug)]
 pub struct UndoScope {
     pub selection: KeySelection,
     pub kind: UndoKind,
-    /// Empty unless the kind is `Changes`. All are later than `to`.
-    pub changes: ChosenChanges,
+    /// Empty for a moment. All are later than `to`.
+    pub changes: Arc<ChosenChanges>,
     /// The revision of the moment, and the one that the plan starts from.
     pub to: i64,
     pub now: i64,
@@ -23,6 +27,8 @@ pub struct UndoScope {
     /// Also write what may harm a running cluster, or cannot be checked.
     pub force: bool,
     pub leased: LeasedKeys,
+    /// The keys that stay as they are.
+    pub except: HashSet<Bytes>,
 }
 
 /// The values that an undo writes.
@@ -32,8 +38,6 @@ pub enum UndoKind {
     Changes,
     /// Those at the moment.
     Moment,
-    /// The last ones of the keys that were deleted since the moment.
-    Deletions,
 }
 
 /// What an undo does about the dependents that were deleted with a restored object.
@@ -42,11 +46,59 @@ pub enum Dependents {
     Restore,
     /// Warns of those that contain data.
     Warn,
-    /// Does not look for them, which reads a whole namespace.
-    Unchecked,
 }
 
 impl UndoScope {
+    /// Restores the keys that are missing since the revision `to`.
+    pub fn of_moment(selection: KeySelection, to: i64, now: i64) -> UndoScope {
+        UndoScope {
+            selection,
+            kind: UndoKind::Moment,
+            changes: Arc::default(),
+            to,
+            now,
+            changed: false,
+            delete_new: false,
+            dependents: Dependents::Restore,
+            force: false,
+            leased: LeasedKeys::Withhold,
+            except: HashSet::new(),
+        }
+    }
+
+    /// Reverses changes that follow the revision `to`. A plan follows the rules of one cluster.
+    pub fn of_changes(
+        selection: &KeySelection,
+        changes: ChosenChanges,
+        to: i64,
+        now: i64,
+    ) -> Result<UndoScope, ClientError> {
+        let selection = selection.for_keys(changes.keys()).map_err(|several| several.to_string())?;
+        let moment = UndoScope::of_moment(selection, to, now);
+        Ok(UndoScope { kind: UndoKind::Changes, changes: changes.into(), changed: true, delete_new: true, ..moment })
+    }
+
+    /// Reverses the listed changes of some revisions in these parts of the store, of which there is at least one.
+    pub async fn of_revisions(
+        client: &ApiClient,
+        parts: &[KeySelection],
+        revisions: &RevisionSet,
+        to: i64,
+        now: i64,
+    ) -> Result<UndoScope, ClientError> {
+        let selection = match parts {
+            [only] => only.clone(),
+            _ => parts.first().expect("there is a part").of_all_objects(),
+        };
+        let changes = ChosenChanges::of_revisions(client, &selection, parts, revisions).await?;
+        // However a single key is selected, it counts as named.
+        let selection = match Vec::from_iter(changes.keys().take(2)).as_slice() {
+            [key] if !selection.names(key) => selection.of_key((*key).clone()),
+            _ => selection,
+        };
+        UndoScope::of_changes(&selection, changes, to, now)
+    }
+
     /// The last revision at which the selection was whole, if it is deleted and `to` misses its life. `None` also for
     /// an opaque namespace or definition, whose last version is from the end of its deletion.
     pub async fn before_deletion(&self, client: &ApiClient) -> Result<Option<i64>, ClientError> {

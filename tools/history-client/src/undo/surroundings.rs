@@ -48,9 +48,9 @@ impl Surroundings {
             object_users: ObjectUsers::read(client, scope, checked).await?,
             doomed_volumes: claims::read_doomed(client, scope, actions).await?,
             address_users: addresses::read_users(client, scope, actions).await?,
-            restored: opaque::restored(client, scope.now, plan).await?,
+            restored: opaque::restored(client, scope, plan).await?,
             gone_containers: owners::gone_containers(client, scope, actions).await?,
-            living_owners: owners::living_owners(client, scope, &links).await?.into_keys().collect(),
+            living_owners: owners::living_owners(client, scope, &links).await?,
             rollout_owners: PossibleOwners::read(client, scope, actions).await?,
         })
     }
@@ -90,8 +90,7 @@ impl UndoPlan {
         let registry = &scope.selection.registry;
         let withheld = self.left_out.iter().filter(|(_, why)| why.keeps_change()).map(|(key, _)| key);
         let mut staying = withheld.chain(self.lost.iter().map(|(key, _)| key));
-        let is_chosen_object =
-            |key: &&Bytes| scope.changes.revisions_of(key).is_some() && registry.parse(key).is_some();
+        let is_chosen_object = |key: &&Bytes| scope.changes.is_explicit(key) && registry.parse(key).is_some();
         let Some(why) = staying.find(is_chosen_object).cloned().map(LeftOutReason::MayBeNeeded) else { return };
 
         self.leave_out(|action| {

@@ -1,14 +1,21 @@
 //! Spells an undo as a command for a shell. A command never covers more keys than it was made for.
 
+use std::collections::BTreeSet;
+use std::slice;
+
+use bytes::Bytes;
 use jiff::Timestamp;
 use objects::escaped_line;
-use objects::keys::{DEFINITIONS, KubeRegistry, NAMESPACES, resource_name};
+use objects::keys::{KubeRegistry, resource_name};
 use storage::shell::{self, quoted};
 
 use super::key_action::KeyAction;
 use crate::history::key_parts::plain_start;
 use crate::history::selection::{containing, with_prefix};
 use crate::{ChangeBatch, Deletions, KeySelection, RevisionSet};
+
+/// The command of a batch names up to this many keys.
+const NAMED_KEYS_MAX: usize = 5;
 
 /// The arguments of one `sternpost undo --deleted`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +30,7 @@ pub struct SuggestedUndo {
 pub struct SuggestedRetry {
     command: &'static str,
     target: UndoTarget,
-    /// Each behind a space.
+    /// Each behind a space. They name the cluster.
     flags: String,
     revisions: Option<RevisionSet>,
 }
@@ -40,6 +47,11 @@ pub enum UndoTarget {
     Object {
         namespace: Option<String>,
         name: String,
+    },
+    /// A few keys, or objects as TYPE/NAME.
+    Several {
+        namespace: Option<String>,
+        words: Vec<String>,
     },
 }
 
@@ -72,11 +84,33 @@ impl UndoTarget {
     /// The object of a key, under the TYPE that the user has typed or else kubectl's. `None` as for `key`.
     pub fn object(registry: &KubeRegistry, key: &[u8], kind: Option<&str>) -> Option<UndoTarget> {
         plain(key)?;
-        let object = registry.parse(key)?;
+        let object = registry.parse(key).filter(|object| !object.name.contains('/'))?;
         let kind = kind.map_or_else(|| resource_name(object.folder), escaped_line);
         Some(UndoTarget::Object {
             namespace: object.namespace.map(str::to_owned),
             name: format!("{kind}/{}", object.name),
+        })
+    }
+
+    /// These keys of one cluster: as kubectl names them if that finds each, and the user may search the cluster.
+    fn each_of(selection: &KeySelection, cluster: Option<&KubeRegistry>, keys: &[&Bytes]) -> Option<UndoTarget> {
+        let literal = keys.iter().map(|key| plain(key)).collect::<Option<Vec<_>>>()?;
+        let may_search =
+            |cluster: &&KubeRegistry| selection.container.is_some() || selection.includes_prefix(cluster.prefix());
+        let mut namespaces = BTreeSet::new();
+        let mut words = Vec::new();
+        for key in keys {
+            if let Some(UndoTarget::Object { namespace, name }) =
+                cluster.filter(may_search).and_then(|it| UndoTarget::object(it, key, None))
+            {
+                namespaces.extend(namespace);
+                words.push(name);
+            }
+        }
+        Some(if words.len() == keys.len() && namespaces.len() <= 1 {
+            UndoTarget::Several { namespace: namespaces.pop_first(), words }
+        } else {
+            UndoTarget::Several { namespace: None, words: literal }
         })
     }
 
@@ -87,19 +121,23 @@ impl UndoTarget {
 
     fn arguments(&self, leading: &str, trailing: &str) -> String {
         let flag = |name: &str, value: &str| format!(" {}", shell::flag(name, value));
-        let (flags, word) = match self {
-            UndoTarget::Namespace(name) => (flag("-n", name), None),
-            UndoTarget::AllObjects => (" -A".to_owned(), None),
-            UndoTarget::Prefix(prefix) if prefix.is_empty() => (String::new(), None),
-            UndoTarget::Prefix(prefix) => (flag("--prefix", prefix), None),
-            UndoTarget::Key(name) | UndoTarget::Object { namespace: None, name } => (String::new(), Some(name)),
-            UndoTarget::Object { namespace: Some(namespace), name } => (flag("-n", namespace), Some(name)),
+        let in_namespace =
+            |namespace: &Option<String>| namespace.as_ref().map(|name| flag("-n", name)).unwrap_or_default();
+        let (flags, words) = match self {
+            UndoTarget::Namespace(name) => (flag("-n", name), [].as_slice()),
+            UndoTarget::AllObjects => (" -A".to_owned(), [].as_slice()),
+            UndoTarget::Prefix(prefix) if prefix.is_empty() => (String::new(), [].as_slice()),
+            UndoTarget::Prefix(prefix) => (flag("--prefix", prefix), [].as_slice()),
+            UndoTarget::Key(name) => (String::new(), slice::from_ref(name)),
+            UndoTarget::Object { namespace, name } => (in_namespace(namespace), slice::from_ref(name)),
+            UndoTarget::Several { namespace, words } => (in_namespace(namespace), words.as_slice()),
         };
 
-        match word {
-            Some(word) if word.starts_with('-') => format!("{leading}{flags}{trailing} -- {}", quoted(word)),
-            Some(word) => format!("{leading}{flags} {}{trailing}", quoted(word)),
-            None => format!("{leading}{flags}{trailing}"),
+        let spelt = String::from_iter(words.iter().map(|word| format!(" {}", quoted(word))));
+        if words.iter().any(|word| word.starts_with('-')) {
+            format!("{leading}{flags}{trailing} --{spelt}")
+        } else {
+            format!("{leading}{flags}{spelt}{trailing}")
         }
     }
 }
@@ -118,22 +156,43 @@ impl KeySelection {
 }
 
 impl ChangeBatch {
-    /// The keys to which its revisions apply. `None` if they do not print as they are.
-    pub fn target(&self, selection: &KeySelection) -> Option<UndoTarget> {
-        if self.is_wider {
-            Some(UndoTarget::AllObjects)
-        } else if self.cluster.is_none() && selection.has_several_clusters() {
-            // One range deletion may have hit plain keys and several clusters.
-            UndoTarget::below(selection, &self.place)
-        } else {
-            UndoTarget::several(selection)
-        }
+    /// Its keys, if they are so few that its command names them. A user can then drop a colleague's from the command.
+    fn named_keys(&self) -> Option<Vec<&Bytes>> {
+        let keys = BTreeSet::from_iter(self.entries.iter().map(|entry| &entry.key));
+        (keys.len() == self.key_count() && keys.len() <= NAMED_KEYS_MAX).then(|| Vec::from_iter(keys))
     }
 
-    /// Its undo. `flags` each follow a space, and do not name the cluster.
+    /// For plain keys, the folder that its revisions apply to, if that is narrower than the selection.
+    pub fn own_folder(&self, selection: &KeySelection) -> Option<String> {
+        plain(&self.place).filter(|folder| self.cluster.is_none() && selection.includes_prefix(folder))
+    }
+
+    /// Its undo; `None` if it is cut, or if its keys do not print as they are. `flags` each follow a space, and do not
+    /// name the cluster.
     pub fn command(&self, selection: &KeySelection, flags: &str) -> Option<String> {
+        let named = self.named_keys().and_then(|keys| UndoTarget::each_of(selection, self.cluster.as_ref(), &keys));
+        let target = match named.or_else(|| self.own_folder(selection).map(UndoTarget::Prefix)) {
+            Some(target) => target,
+            None if self.is_wider || self.cluster.as_ref().is_some_and(|it| selection.includes_prefix(it.prefix())) => {
+                UndoTarget::AllObjects
+            }
+            // One range deletion may have hit plain keys and several clusters.
+            None if self.cluster.is_none() => UndoTarget::below(selection, &self.place)?,
+            None => UndoTarget::several(selection)?,
+        };
         let flags = selection.cluster_flag(self.cluster.as_ref()) + flags;
-        Some(self.target(selection)?.command_line(&format!(" {}", self.revisions()?), &flags))
+        Some(target.command_line(&format!(" {}", self.revisions()?), &flags))
+    }
+
+    /// For a batch whose beginning was not read: the undo of its revision, if it has only one. Otherwise the listing.
+    pub fn command_of_cut(&self, selection: &KeySelection) -> Option<String> {
+        let target = UndoTarget::several(selection)?;
+        let flags = selection.cluster_flag(self.cluster.as_ref());
+        let revision = self.last.revision;
+        if self.count > 1 && self.entries.iter().all(|entry| entry.moment.revision == revision) {
+            return Some(target.command_line(&format!(" {revision}..{revision}"), &flags));
+        }
+        Some(format!("sternpost history{}", target.arguments(" --since 1h", &flags)))
     }
 }
 
@@ -163,54 +222,69 @@ impl SuggestedUndo {
 }
 
 impl SuggestedRetry {
-    fn undo(target: UndoTarget, flags: String) -> SuggestedRetry {
+    fn undo(selection: &KeySelection, key: &[u8], target: UndoTarget, flags: String) -> SuggestedRetry {
+        let flags = flags + &selection.cluster_flag(selection.cluster_of(key));
         SuggestedRetry { command: "undo", target, flags, revisions: None }
     }
 
-    /// Undoes the deletion that followed the action up to a revision, with the object's contents or dependents. Those of
-    /// an opaque object are unknown: under its name, the undo would withhold every opaque object nearby, and fail.
-    pub(super) fn revive(registry: &KubeRegistry, action: &KeyAction, until: i64) -> Option<SuggestedRetry> {
-        let is_container = [NAMESPACES, DEFINITIONS].contains(&registry.folder(&action.key));
-        if action.facts.is_opaque && !is_container {
-            // Where its next deletion began is unknown too, so the command names the version.
-            let flags = format!(" --to {} --until {until}", action.valid_at);
-            return Some(SuggestedRetry::undo(UndoTarget::key(&action.key)?, flags));
+    pub(super) fn of_key(selection: &KeySelection, key: &[u8], revisions: RevisionSet) -> Option<SuggestedRetry> {
+        let undo = SuggestedRetry::undo(selection, key, UndoTarget::key(key)?, String::new());
+        Some(SuggestedRetry { revisions: Some(revisions), ..undo })
+    }
+
+    /// For a folder outside the cluster.
+    pub(super) fn of_folder(folder: &[u8], revisions: RevisionSet) -> Option<SuggestedRetry> {
+        let target = UndoTarget::Prefix(plain(folder)?);
+        Some(SuggestedRetry { command: "undo", target, flags: String::new(), revisions: Some(revisions) })
+    }
+
+    /// Undoes the deletion that followed the action up to a revision, with the object's contents or dependents.
+    pub(super) fn revive(selection: &KeySelection, action: &KeyAction, until: i64) -> Option<SuggestedRetry> {
+        let key = &action.key;
+        if action.facts.is_opaque && !selection.is_container(key) {
+            // Where its next deletion began is unknown, so the command names the version.
+            let flags = format!(" --to {} --until {until}", action.as_of);
+            return Some(SuggestedRetry::undo(selection, key, UndoTarget::key(key)?, flags));
         }
 
-        let target = UndoTarget::object(registry, &action.key, None).or_else(|| UndoTarget::key(&action.key))?;
-        Some(SuggestedRetry::undo(target, format!(" --deleted --since {} --until {until}", action.written_at)))
+        let target = UndoTarget::object(&selection.registry, key, None).or_else(|| UndoTarget::key(key))?;
+        Some(SuggestedRetry::undo(
+            selection,
+            key,
+            target,
+            format!(" --deleted --since {} --until {until}", action.written_at),
+        ))
     }
 
     /// Lists what was deleted since the deletion of the action's namespace or definition began. Controllers may go on
     /// deleting until they are restarted, so only that listing can print an undo with an end.
-    pub(super) fn rest(registry: &KubeRegistry, action: &KeyAction) -> Option<SuggestedRetry> {
-        let target = UndoTarget::object(registry, &action.key, None)?;
-        let flags = format!(" --deleted --since {}", action.valid_at);
-        Some(SuggestedRetry { command: "history", target, flags, revisions: None })
+    pub(super) fn rest(selection: &KeySelection, action: &KeyAction) -> Option<SuggestedRetry> {
+        let target = UndoTarget::object(&selection.registry, &action.key, None)?;
+        let undo = SuggestedRetry::undo(selection, &action.key, target, format!(" --deleted --since {}", action.as_of));
+        Some(SuggestedRetry { command: "history", ..undo })
     }
 
     /// Takes back the writes to the action's key that followed it up to a revision. A later write is a conflict.
-    pub(super) fn reverse(registry: &KubeRegistry, action: &KeyAction, until: i64) -> Option<SuggestedRetry> {
+    pub(super) fn reverse(selection: &KeySelection, action: &KeyAction, until: i64) -> Option<SuggestedRetry> {
+        if action.facts.is_opaque || until <= action.written_at {
+            return SuggestedRetry::rewrite(selection, action, until);
+        }
         let revisions = match &action.reverses {
             Some(reversed) if action.replaces_object() => reversed.clone(),
-            _ if action.facts.is_opaque || until <= action.written_at => {
-                return SuggestedRetry::rewrite(registry, action, until);
-            }
             _ => RevisionSet::span(action.written_at + 1, until),
         };
-        let target = UndoTarget::key(&action.key)?;
-        Some(SuggestedRetry { command: "undo", target, flags: String::new(), revisions: Some(revisions) })
+        SuggestedRetry::of_key(selection, &action.key, revisions)
     }
 
     /// Gives the action's key alone the action's version again, unless it is edited after a revision. That is 0 after
     /// a write without an answer, and the present time takes its place.
-    pub(super) fn rewrite(registry: &KubeRegistry, action: &KeyAction, until: i64) -> Option<SuggestedRetry> {
-        let to = action.valid_at;
+    pub(super) fn rewrite(selection: &KeySelection, action: &KeyAction, until: i64) -> Option<SuggestedRetry> {
         let until = if until > 0 { until.to_string() } else { format!("{:.0}", Timestamp::now()) };
         let flag = if action.deletes() { "--delete-new" } else { "--changed" };
-        let is_unchecked = action.facts.is_opaque && !registry.folder(&action.key).is_empty();
+        let is_unchecked = action.facts.is_opaque && !selection.registry.folder(&action.key).is_empty();
         let force = if is_unchecked { " --force" } else { "" };
-        Some(SuggestedRetry::undo(UndoTarget::key(&action.key)?, format!(" --to {to} --until {until} {flag}{force}")))
+        let flags = format!(" --to {} --until {until} {flag}{force}", action.as_of);
+        Some(SuggestedRetry::undo(selection, &action.key, UndoTarget::key(&action.key)?, flags))
     }
 
     /// The command with further flags, each behind a space.

@@ -16,7 +16,7 @@ use super::update::ObjectUpdate;
 use super::{generations, managers, reversal};
 use crate::client::{READS_AT_ONCE, detached};
 use crate::history::helm_records::is_unfinished;
-use crate::{ApiClient, ClientError, KubeRegistry, UndoScope, one_key, pb};
+use crate::{ApiClient, ClientError, KubeRegistry, RevisionSet, UndoScope, one_key, pb};
 
 /// The values that a plan holds, and those that it reads at a time.
 const HELD_BYTES_MAX: usize = 8 << 20;
@@ -160,7 +160,7 @@ pub(super) async fn load(
     let registry = &scope.selection.registry;
     // One range finds the keys of a run.
     let is_same_run = |one: &&mut KeyAction, next: &&mut KeyAction| {
-        (one.valid_at, registry.folder(&one.key)) == (next.valid_at, registry.folder(&next.key))
+        (one.as_of, registry.folder(&one.key)) == (next.as_of, registry.folder(&next.key))
             && one.key < next.key
             && !is_merged(one)
             && !is_merged(next)
@@ -175,28 +175,29 @@ pub(super) async fn load(
 
 /// True if the value may be a merge, which no revision has.
 fn is_merged(action: &KeyAction) -> bool {
-    action.reverses.is_some() && action.facts.is_object && action.skipped_writes == 0
+    let is_lone_deletion = |set: &RevisionSet| action.revives.is_some() && set.count() == 1;
+    action.facts.is_object && action.reverses.as_ref().is_some_and(|set| !is_lone_deletion(set))
 }
 
 async fn load_run(client: &ApiClient, scope: &UndoScope, run: &mut [&mut KeyAction]) -> Result<(), ClientError> {
     let keys = Vec::from_iter(run.iter().map(|action| action.key.clone()));
     let Some(first) = run.first() else { return Ok(()) };
     if is_merged(first) {
-        let revisions = scope.changes.0.get(&first.key).expect("it reverses chosen changes");
-        let change = match reversal::reverse_key(client, scope, &first.key, revisions).await? {
+        let chosen = scope.changes.keys.get(&first.key).expect("it reverses chosen changes");
+        let change = match reversal::reverse_key(client, scope, &first.key, chosen).await? {
             KeyFinding::Change(change) => *change,
             KeyFinding::LeftOut(..) | KeyFinding::Lost(..) => pb::Change::default(),
         };
         return run.first_mut().expect("it has a first action").take_versions(change);
     }
 
-    let wanted = versions_at(client, &keys, first.valid_at).await;
+    let wanted = versions_at(client, &keys, first.as_of).await;
     let has_living = run.iter().any(|action| action.guard != 0);
     let living = if has_living { versions_at(client, &keys, scope.now).await } else { vec![None; keys.len()] };
     for ((action, mut before), mut after) in run.iter_mut().zip(wanted).zip(living) {
         // The history of a busy key has its last value only in the deletion.
         if !action.deletes() && before.as_ref().is_none_or(|kv| kv.mod_revision != action.mod_revision) {
-            let next = client.back_from(action.key.clone(), action.valid_at + 1).next().await?;
+            let next = client.back_from(action.key.clone(), action.as_of + 1).next().await?;
             before = next.and_then(|change| if change.before_is_corrupt { None } else { change.before });
             before.take_if(|kv| kv.mod_revision != action.mod_revision);
         }

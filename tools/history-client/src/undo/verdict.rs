@@ -36,7 +36,7 @@ pub(super) struct VersionPair<'a> {
 impl<'a> VersionPair<'a> {
     pub(super) fn of(scope: &'a UndoScope, change: &'a pb::Change) -> VersionPair<'a> {
         let folder = scope.selection.registry.folder(&change.key);
-        let facts_of = |kv: &KeyValue| ObjectFacts::in_folder(folder, &kv.value);
+        let facts_of = |kv: &KeyValue| ObjectFacts::in_folder(folder, &kv.value).at(&change.key);
         let [old, new] = [&change.before, &change.after].map(|side| side.as_ref().map(facts_of).unwrap_or_default());
 
         let kind = match (&change.before, &change.after) {

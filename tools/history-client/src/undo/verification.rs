@@ -15,6 +15,7 @@ use super::key_action::KeyAction;
 use super::own_revisions;
 use super::values::ValueUse;
 use crate::client::READS_AT_ONCE;
+use crate::history::batch_entry::folder;
 use crate::history::bookkeeping::{
     MANAGERS, REPLICAS, has_autoscaler, is_aggregated, is_bookkeeping, is_manual, is_taint, manual_taints,
 };
@@ -78,14 +79,14 @@ impl UndoPlan {
         for action in &self.actions {
             let Some(relapse) = relapses.get(&action.key) else { continue };
             if !relapse.is_deletion() {
-                retries.extend(SuggestedRetry::reverse(&selection.registry, action, relapse.until));
+                retries.extend(SuggestedRetry::reverse(selection, action, relapse.until));
                 continue;
             }
 
             let returns_with_other = action.facts.owner_uids().any(|owner| returning.contains(owner))
                 || selection.containers_of(&action.key).iter().any(is_deleted);
             if !returns_with_other {
-                retries.extend(SuggestedRetry::revive(&selection.registry, action, relapse.until));
+                retries.extend(SuggestedRetry::revive(selection, action, relapse.until));
             }
             if !action.facts.is_opaque {
                 returning.insert(action.uid.as_str());
@@ -180,12 +181,12 @@ impl<'a> UndoCheck<'a> {
         Ok(self.objects.iter().filter_map(relapse).collect())
     }
 
-    /// Lists the keys of each type, and reads only the values that have changed.
+    /// Lists the keys of each folder, and reads only the values that have changed.
     async fn poll(&mut self, client: &ApiClient) -> Result<(), ClientError> {
         let registry = self.registry;
-        let is_same_type = |one: &WatchedObject<'_>, next: &WatchedObject<'_>| {
-            registry.folder(&one.action.key) == registry.folder(&next.action.key)
-        };
+        // The user may lack the right to the namespaces between two others.
+        let is_same_type =
+            |one: &WatchedObject<'_>, next: &WatchedObject<'_>| folder(&one.action.key) == folder(&next.action.key);
 
         for objects in self.objects.chunk_by_mut(is_same_type) {
             let revisions = mod_revisions(client, objects).await?;

@@ -17,6 +17,17 @@ export class Refusal extends Error {
 // The server has not answered.
 export class Silence extends Error {}
 
+// True once the page has anything that only this user may see.
+let hasShown = false;
+
+// The reload drops all that the user has seen. The body goes first, in case the server is slow to send the page.
+function forgetUser() {
+  sessionStorage.removeItem(TOKEN);
+  $("confirm").close();
+  document.body.hidden = true;
+  location.reload();
+}
+
 export async function call(name, request, signal) {
   const token = sessionStorage.getItem(TOKEN);
   const headers = {"content-type": "application/json", ...(token && {authorization: token}), ...(route.cluster && {cluster: btoa(route.cluster)})};
@@ -27,8 +38,12 @@ export async function call(name, request, signal) {
   } catch {
     throw new Silence("The server does not answer.");
   }
-  if (response.status === 401 && token === sessionStorage.getItem(TOKEN) && !$("login").open) $("login").showModal();
+  if (response.status === 401 && token === sessionStorage.getItem(TOKEN)) {
+    if (hasShown) forgetUser();
+    else if (!$("login").open) $("login").showModal();
+  }
   if (!response.ok) throw new Refusal(response.status, answer.error);
+  hasShown = true;
   return answer;
 }
 
@@ -36,11 +51,10 @@ export const hasToken = () => sessionStorage.getItem(TOKEN) !== null;
 
 const LOGOUT_PATIENCE_MS = 5000;
 
-// The reload drops all that the user has seen. Without an answer, the token stays valid until it expires.
+// Without an answer, the token stays valid until it expires.
 export async function logOut() {
   await call("logout", {}, AbortSignal.timeout(LOGOUT_PATIENCE_MS)).catch(() => {});
-  sessionStorage.removeItem(TOKEN);
-  location.reload();
+  forgetUser();
 }
 
 export function watchLogin(onLogin) {

@@ -10,6 +10,7 @@ import {command, empty, inNamespace, liveCard, pill, routeField, soft, table} fr
 
 const CHANGES = 200;
 const NO_CHANGE = "No recent change by a person or a tool.";
+const NOT_KEPT = "A compaction drops the old values of Secrets that are not encrypted, unless the server has --history-plaintext-secrets.";
 
 const verb = text => make("span", {class: `verb ${text}`}, text);
 const time = at => make("span", {class: "soft", title: moment(at)}, shortMoment(at));
@@ -32,7 +33,8 @@ export async function recentChanges(ask, limit) {
 }
 
 // What stands in place of the button. A creation that is gone was rarely undone on purpose.
-function undoneMark({isUndone, onlyCreates}) {
+function undoneMark({isUndone, isIdle, onlyCreates}) {
+  if (isIdle) return pill("", "same value");
   return isUndone && (onlyCreates ? pill("", "deleted since") : pill("good", "undone"));
 }
 
@@ -41,8 +43,10 @@ function batchLine(batch, scope) {
   const title = `${batch.verb} ${batch.name}${others}`;
   const row = change => make("tr", {}, make("td", {},
     make("div", {class: "row"}, make("span", {class: "grow"}, changeName(change)), soft(`rev ${change.at.revision}`)), briefDiff(change.diff)));
-  const undo = () => undoBatch(title, {scope: batch.isWider ? {objects: {}} : scope, revisions: batch.revisions, cluster: batch.cluster}, batch.command);
-  const mayUndo = batch.revisions && !batch.isUndone;
+  const ownScope = batch.folder ? {prefix: batch.folder} : batch.isWider ? {objects: {}} : scope;
+  const undo = () => undoBatch(title, {scope: ownScope, revisions: batch.revisions, cluster: batch.cluster}, batch.command);
+  const mayUndo = batch.revisions && !batch.isUndone && !batch.isIdle;
+  const mayWrite = health?.mayWrite && batch.mayWrite;
   const undoCommand = mayUndo && batch.command && make("p", {}, command(batch.command));
   const [newest] = batch.changes;
 
@@ -52,11 +56,12 @@ function batchLine(batch, scope) {
         inCluster(batch.cluster), batch.folded > 0 && soft(` · after ${counted(batch.folded, "like change")}`)),
       make("table", {}, make("tbody", {}, batch.changes.map(row))),
       batch.count > batch.changes.length && make("p", {class: "soft foot"}, `And ${counted(batch.count - batch.changes.length, "earlier change")}.`),
-      health?.mayWrite && undoCommand && make("div", {class: "foot"}, undoCommand)),
-    !health?.mayWrite && undoCommand,
-    !batch.revisions && make("p", {class: "soft"}, "This batch may begin before the list does, so it has no button. ", command("sternpost history"), " reads further back."),
+      mayWrite && undoCommand && make("div", {class: "foot"}, undoCommand)),
+    !mayWrite && undoCommand,
+    batch.notKept.length > 0 && make("p", {class: "warn"}, `Value not kept: ${batch.notKept.join(", ")}. `, NOT_KEPT),
+    !batch.revisions && make("p", {class: "soft"}, "This batch may begin before the list does, so it has no button. In a terminal: ", command(batch.command ?? "sternpost history --since 1h")),
     undoneMark(batch),
-    mayUndo && health?.mayWrite && make("button", {"aria-label": `Undo: ${title}`, onclick: undo}, "Undo"));
+    mayUndo && mayWrite && make("button", {"aria-label": `Undo: ${title}`, onclick: undo}, "Undo"));
 }
 
 async function allChanges({ask}) {
@@ -65,7 +70,7 @@ async function allChanges({ask}) {
   return [
     whyReadOnly(),
     batches.length ? batches.map(batch => batchLine(batch, scope)) : empty(NO_CHANGE),
-    isCut && make("p", {class: "soft foot"}, "The list ends here. A filter reaches further back."),
+    isCut && make("p", {class: "soft foot"}, "The list ends here. To see older changes, filter the newer ones out."),
   ];
 }
 

@@ -7,14 +7,15 @@ import {clock, count, counted, keys, moment, size} from "./format.js";
 import {health, whyReadOnly} from "./header.js";
 import {TOP, loadLevel} from "./levels.js";
 import {Panel} from "./panel.js";
-import {restoreNamespace, undoChange} from "./restore.js";
+import {undoChange} from "./restore.js";
 import {go, link, linkWith, route, routeRevision, toText} from "./route.js";
 import {colouredValue} from "./syntax.js";
 import {storeVersion} from "./timeline.js";
 import {bar, checkbox, empty, sentence, soft, table} from "./widgets.js";
 
 const LARGEST = 20;
-const NAMESPACE_NAME = /^namespaces\/([^/]+)$/;
+// The largest keys are found among this many pages of 1,000 names.
+const PAGES_MAX = 20;
 
 // What the user has asked of the chosen key. No link carries it, so none reveals a Secret.
 let asked = {};
@@ -33,7 +34,7 @@ function usage(title, {names, next, isUncounted}, prefix) {
   const largest = names.filter(name => name.keys).sort((one, other) => other.bytes - one.bytes).slice(0, LARGEST);
   const target = name => linkWith(name.folder ? {folder: atob(name.id), key: null} : {key: atob(name.id), folder: null});
   const columns = [
-    {title: "Largest first", class: "fill mono", cell: name => make("a", {href: target(name)}, name.name || name.path)},
+    {title: next ? "Largest of these" : "Largest first", class: "fill mono", cell: name => make("a", {href: target(name)}, name.name || name.path)},
     {title: "Share", class: "share", cell: name => bar(name.bytes / sum("bytes"))},
     {title: "Keys", class: "number wide", cell: name => name.folder && count(name.keys) + (name.partial ? "+" : "")},
     {title: "Size", class: "number", cell: name => size(name.bytes)},
@@ -49,14 +50,14 @@ function usage(title, {names, next, isUncounted}, prefix) {
 
 // Without a choice it shows the first level that branches.
 async function loadUsage(load) {
-  if (route.folder) return usage(toText(route.folder), await loadLevel(load, btoa(route.folder)), route.folder);
+  if (route.folder) return usage(toText(route.folder), await loadLevel(load, btoa(route.folder), PAGES_MAX), route.folder);
   let title = toText(route.name ?? route.prefix) || "All keys";
   let prefix = route.prefix;
-  let level = await loadLevel(load, TOP);
+  let level = await loadLevel(load, TOP, route.search ? 1 : PAGES_MAX);
   while (level.names.length === 1 && level.names[0].folder) {
     title = level.names[0].path;
     prefix = atob(level.names[0].id);
-    level = await loadLevel(load, level.names[0].id);
+    level = await loadLevel(load, level.names[0].id, PAGES_MAX);
   }
   return usage(title, level, prefix);
 }
@@ -85,24 +86,10 @@ function valueSection(key, value, {versions}) {
     facts ? make("div", {id: "value", class: "code"}, value.text === null ? "••••••••" : colouredValue(value)) : empty("The key has no value at this moment."));
 }
 
-// The revision before the deletion that the first of these versions belongs to; undefined if it belongs to none.
-function beforeDeletion(versions) {
-  for (const {at, verb, terminating} of versions) {
-    // It is null unless the version sets or removes the deletionTimestamp.
-    if (terminating !== null || verb === "created") return terminating ? at.revision - 1 : undefined;
-  }
-}
-
 function historySection(key, value, {versions, hidden, next}) {
-  const entry = ({at, verb, headline, fields, undoable}, nth) => {
-    const onclick = () => {
-      // A namespace comes back with its objects, from each write of its deletion.
-      const namespace = value.object?.match(NAMESPACE_NAME)?.[1];
-      const whole = nth === 0 && verb === "deleted" ? 0 : beforeDeletion(versions.slice(nth));
-      if (namespace && whole !== undefined) return restoreNamespace(namespace, whole);
-      return undoChange({id: key, path: value.path}, at.revision, asked.reveal);
-    };
-    const undo = health?.mayWrite && undoable && make("button", {onclick}, "Undo this change");
+  const entry = ({at, verb, headline, fields, undoable}) => {
+    const onclick = () => undoChange({id: key, path: value.path}, at.revision, asked.reveal);
+    const undo = health?.mayWrite && value.mayWrite && undoable && make("button", {onclick}, "Undo this change");
     const when = `${at.time ? `${clock(at.time)} · ` : ""}rev ${at.revision}`;
     return make("li", {id: `version:${at.revision}`, class: verb, "aria-current": at.revision === value.revision && "true"},
       make("div", {class: "row"}, make("b", {}, headline), make("a", {class: "soft", href: linkWith({at: at.revision}), title: moment(at)}, when), undo),

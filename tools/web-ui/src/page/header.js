@@ -44,7 +44,7 @@ export async function watchHealth(onHealth) {
 function showFailure(error) {
   const needsLogin = error.status === 401;
   showVerdict(needsLogin ? "warn" : "bad", needsLogin ? "not logged in" : error instanceof Refusal ? "refused" : "no answer");
-  say("error", needsLogin ? "" : `${error.message} What you see may be out of date. Trying again…`);
+  say("error", needsLogin ? "" : `${error.message.replace(/\.?$/, ".")} What you see may be out of date. Trying again…`);
   document.body.classList.add("stale");
   if (needsLogin) health = null;
 }

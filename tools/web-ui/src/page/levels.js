@@ -65,9 +65,9 @@ export async function loadChosenBeyond(load, id, {next}) {
 }
 
 // The names of a folder, or of `TOP`, and `next` if there are more.
-export async function loadLevel(load, id) {
+export async function loadLevel(load, id, pagesMax = pageCounts.get(id) ?? 1) {
   let level = await loadPage(load, id, "");
-  for (let pages = 1; level.next && pages < (pageCounts.get(id) ?? 1); pages++) {
+  for (let pages = 1; level.next && pages < pagesMax; pages++) {
     const page = await loadPage(load, id, level.next);
     level = {names: [...level.names, ...page.names], next: page.next};
   }

@@ -48,7 +48,6 @@ function search(text) {
 
 watchTyping($("search"), search);
 watchKeyboard();
-// A view begins anew after a login: it may have kept what another user was shown.
 watchLogin(async () => {
   await watchHealth(drawHealthCards);
   openView();

@@ -65,7 +65,7 @@ export class Panel {
 
 function explain(refusal) {
   if (refusal.status === 401) return "Log in to see this.";
-  return refusal.status === 403 ? `Your roles do not allow this (${refusal.message}).` : refusal.message;
+  return refusal.status === 403 ? "Your roles do not allow this." : refusal.message;
 }
 
 // All stop first, because one may join a call of another.

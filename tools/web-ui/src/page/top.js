@@ -52,7 +52,11 @@ function groupName(by, name) {
   const isPlain = !name.startsWith("(") && !name.includes("\\");
   if (isPlain && by === "namespace") return make("a", {href: namespaceLink(name)}, name);
   if (isPlain && by === "prefix") return make("a", {href: linkWith({prefix: toBytes(name)})}, name);
-  if (isPlain && by === "resource") return make("a", {href: link({view: "keys", prefix: toBytes(folderOf(name))})}, name);
+  if (isPlain && by === "resource") {
+    // The keys of other clusters are grouped by their folders, which begin with their prefixes.
+    const place = !name.includes("/") && health?.clusters.length > 1 && soft(` in ${health.registry}`);
+    return [make("a", {href: link({view: "keys", prefix: toBytes(folderOf(name))})}, name), place];
+  }
   return name;
 }
 

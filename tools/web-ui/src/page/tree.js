@@ -16,6 +16,8 @@ const folds = new Map();
 let rows = [];
 // The one row that Tab reaches.
 let focusedId = null;
+// The chosen name that the tree has last scrolled to.
+let revealedId = null;
 
 const chosenId = () => route.key ? `key:${btoa(route.key)}` : route.folder ? `folder:${btoa(route.folder)}` : null;
 
@@ -98,17 +100,27 @@ function followKey(event) {
   action();
 }
 
+// Scrolls only the tree: on a phone, the page must stay where it is.
+function revealChosen() {
+  revealedId = chosenId();
+  if (!$(revealedId)) return;
+  const [row, frame] = [$(revealedId), $("names")].map(element => element.getBoundingClientRect());
+  if (row.top < frame.top || row.bottom > frame.bottom) $("names").scrollTop += row.top - frame.top - frame.height / 2;
+}
+
 async function loadTree(load) {
   const loaded = await loadRows(load, TOP, 1);
   if (load.signal.aborted) return null;
   rows = loaded;
   if (!rows.some(row => row.row === focusedId)) focusedId = (rows.find(row => row.row === chosenId()) ?? rows[0])?.row;
+  if (revealedId !== chosenId() && rows.some(row => row.row === chosenId())) requestAnimationFrame(revealChosen);
   if (rows.length) return make("div", {id: "tree", role: "tree", "aria-label": "Keys", onkeydown: followKey}, rows.map(drawRow));
   return make("p", {id: "empty", class: "empty"}, route.search ? "No name contains this. The search minds letter case." : "No keys here at this moment.");
 }
 
 export function treePanel() {
   folds.clear();
+  revealedId = null;
   resetLevels();
   return new Panel(make("div", {id: "names"}), loadTree, {everyMs: 1000, version: storeVersion}).element;
 }

@@ -6,6 +6,7 @@ mod reasons;
 
 use serde_json::{Value, json};
 
+use super::findings::KeyFinding;
 use super::managers;
 use super::merge::{Scaler, reverse_edit};
 use super::reversal::KeyReversal;
@@ -13,22 +14,11 @@ use super::update::{ObjectUpdate, TEMPLATE_GENERATION};
 use super::validation::{quantity, refusal};
 use super::verdict::VersionPair;
 use crate::tests::{change, columns, everything, object, stored, version};
-use crate::{ChosenChanges, Dependents, LeasedKeys, RevisionSet, UndoKind, UndoScope};
+use crate::{RevisionSet, UndoScope};
 
 /// Puts all keys back.
 fn whole_scope() -> UndoScope {
-    UndoScope {
-        selection: everything(),
-        kind: UndoKind::Moment,
-        changes: ChosenChanges::default(),
-        to: 1,
-        now: 2,
-        changed: true,
-        delete_new: true,
-        dependents: Dependents::Restore,
-        force: false,
-        leased: LeasedKeys::Withhold,
-    }
+    UndoScope { changed: true, delete_new: true, ..UndoScope::of_moment(everything(), 1, 2) }
 }
 
 #[test]
@@ -108,8 +98,36 @@ fn whole_values_go_back_unless_others_have_changed_them() {
     ] {
         let [before, after, living, result, conflict] = columns(row);
         let mut reversal = KeyReversal { state: version(living), has_other_changes: true, ..KeyReversal::default() };
-        reversal.reverse(&change("a", before, after)).unwrap();
+        reversal.reverse(&change("a", before, after));
         assert_eq!((reversal.state, reversal.conflicts.concat().as_str()), (version(result), conflict), "{row}");
+    }
+}
+
+#[test]
+fn a_key_is_spared_only_if_nothing_of_its_change_can_be_left() {
+    // Before, after, living, reason.
+    for row in [
+        "a | - | b | Spared",
+        "a | b | - | Spared",
+        "a | b | c | Spared",
+        "- | a | b | Spared",
+        "1000 | 900 | 1005 | Spared",
+        "5000 | 0 | 57 | Conflict",
+        "a=1,b=1 | a=1,b=2 | a=2,b=2 | Conflict",
+        "a\nb | a\nc | d\nc | Conflict",
+        r#"{"a":1,"b":1} | {"a":2,"b":1} | {"a":2,"b":2} | Conflict"#,
+        r#"{"a":1,"b":1} | {"a":2,"b":1} | {"a":3,"b":1} | Spared"#,
+        "'a':'x' | 'a':'y' | 'a':'z' | Spared",
+        "'a':'x','b':'x' | 'a':'y','b':'y' | 'a':'z','b':'y' | Conflict",
+        "- | 'a':'x' | 'a':'y' | Conflict",
+        "k8s:enc:a | k8s:enc:b | k8s:enc:c | Conflict",
+        "k8s:enc:a | - | k8s:enc:c | Spared",
+    ] {
+        let [before, after, living, expected] = columns(row);
+        let mut reversal = KeyReversal { state: version(living), has_other_changes: true, ..KeyReversal::default() };
+        reversal.reverse(&change("a", before, after));
+        let finding = reversal.finding(&whole_scope(), "a".into(), version(living), None);
+        assert!(matches!(finding, KeyFinding::LeftOut(_, why) if format!("{why:?}").starts_with(expected)), "{row}");
     }
 }
 

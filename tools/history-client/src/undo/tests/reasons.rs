@@ -1,29 +1,30 @@
 //! An example of each reason to leave a key out. No row needs a server.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use objects::EncryptionKey;
 
 use super::whole_scope;
-use crate::UndoPlan;
-use crate::history::facts::OwnerLink;
 use crate::tests::{change, columns, version};
 use crate::undo::addresses::{AddressUsers, UniqueAddress};
 use crate::undo::claims::{DoomedVolume, GoneClaim};
-use crate::undo::deletion_start::unknown_start;
-use crate::undo::last_values::{OwnerFate, cleanup_objection};
+use crate::undo::deletion::KeyDeletion;
 use crate::undo::reversal::KeyReversal;
 use crate::undo::surroundings::Surroundings;
+use crate::{RevisionSet, UndoPlan, UndoScope};
 
 /// Reason, key, wanted version, living version, and a circumstance that `reasons` sets up.
-const ROWS: [&str; 31] = [
+const ROWS: [&str; 32] = [
     "Event | events/n/a | 'a':1 | - |",
     "Lease | leases/n/a | 'a':1 | - |",
     "Repaired | ipaddresses/a | 'a':1 | - |",
     "Leased | plain | leased | - |",
-    "Finished | jobs/n/a | - | - | it had no owner",
-    "OwnerLived | secrets/n/a | - | - | its owner lived",
+    "Finished | jobs/n/a | 'kind':'Pod','status':{'phase':'Failed'} | - | --deleted meets it",
+    "Owned | secrets/n/a | 'metadata':{'ownerReferences':[{'uid':'u'}]} | - | --deleted meets it",
+    "Orphan | secrets/n/a | 'metadata':{'ownerReferences':[{'uid':'u'}]} | - | it is chosen",
+    "Excepted | secrets/n/a | 'a':1 | - | it is an exception",
     "Controlled | pods/n/a | 'metadata':{'ownerReferences':[{'controller':true}]} | - |",
     "OwnerGone | secrets/n/a | 'metadata':{'ownerReferences':[{'uid':'u'}]} | - |",
     "ContainerGone | secrets/n/a | 'a':1 | - | its namespace is deleted",
@@ -31,15 +32,14 @@ const ROWS: [&str; 31] = [
     "NameTaken | deployments/n/a | 'a':1 | 'metadata':{'uid':'u','deletionTimestamp':'t'} |",
     "OtherVersion | deployments/n/a | 'apiVersion':'v2' | 'a':1 |",
     "MayBeRoutine | jobs/n/a | opaque | - |",
-    "MayBeDependent | secrets/n/a | opaque | - | it was deleted beside a restored object",
     "MayBeTerminating | secrets/n/a | opaque | - | its opaque namespace was written",
-    "MadeAnew | secrets/n/a | 'data':1 | 'metadata':{'uid':'u'},'data':2 | only missing keys are asked for",
+    "Spared | secrets/n/a | 'data':1 | 'metadata':{'uid':'u'},'data':2 | only missing keys are asked for",
     "ClaimMadeAgain | persistentvolumeclaims/n/a | 'a':1 | 'metadata':{'uid':'u'} |",
     "Rebound | persistentvolumes/a | 'spec':{'claimRef':{'uid':'u'}} | 'a':1 |",
     "AddressTaken | services/specs/n/a | 'spec':{'clusterIP':'ip'} | - | another Service has its address",
     "RetiredKey | secrets/n/a | k8s:enc:aescbc:v1:old:x | - | the key is new",
     "Plaintext | secrets/n/a | 'a':1 | - | the key is new",
-    "Conflict | secrets/n/a | 'a':1 | 'a':3 | the undone edit wrote 2",
+    "Conflict | secrets/n/a | 'a':1 | 'a':[3] | the undone edit wrote 2",
     "Refused | secrets/n/a | 'kind':'Secret' | 'kind':'Secret','immutable':true |",
     "ContainsData | statefulsets/n/a | - | 'a':1 | it owns a claim",
     "NewerRelease | secrets/n/sh.helm.release.v1.a.v1 | 'a':1 | 'a':2 | a second record stays",
@@ -62,16 +62,13 @@ fn reasons(key: &str, wanted: &str, living: &str, circumstance: &str) -> Vec<Str
     let mut found = Surroundings::default();
     match circumstance {
         "" => {}
-        "it had no owner" => plan.left_out.push((key, cleanup_objection(&[], |_| OwnerFate::Gone).unwrap())),
-        "its owner lived" => {
-            let owner =
-                OwnerLink { uid: "u".to_owned(), name: "a".to_owned(), kind: "K".to_owned(), is_controller: false };
-            plan.left_out.push((key, cleanup_objection(&[owner], |_| OwnerFate::Lived).unwrap()));
+        "--deleted meets it" => {
+            let deletion = KeyDeletion::of(&scope.selection, key.clone(), &std::mem::take(&mut pair)).unwrap();
+            plan.left_out.extend(deletion.cleanup(&scope.selection).map(|why| (key, why)));
         }
+        "it is chosen" => choose(&mut scope, &key),
+        "it is an exception" => scope.except.extend([key]),
         "its namespace is deleted" => found.gone_containers.extend([in_registry("namespaces/n")]),
-        "it was deleted beside a restored object" => {
-            plan.add_possible_dependent(&scope, key, std::mem::take(&mut pair))
-        }
         "its opaque namespace was written" => found.opaque_namespaces.push((in_registry("namespaces/n"), 0)),
         "only missing keys are asked for" => {
             scope.changed = false;
@@ -87,13 +84,13 @@ fn reasons(key: &str, wanted: &str, living: &str, circumstance: &str) -> Vec<Str
         }
         "the undone edit wrote 2" => {
             let mut reversal = KeyReversal { state: version(living), ..KeyReversal::default() };
-            reversal.reverse(&change("", wanted, "'a':2")).unwrap();
+            reversal.reverse(&change("", wanted, "'a':2"));
             plan.add_finding(&scope, reversal.finding(&scope, key, std::mem::take(&mut pair).after, None));
         }
         "it owns a claim" => found.data_owners.keys.extend([key]),
         "a second record stays" => found.helm_records.push(in_registry("secrets/n/sh.helm.release.v1.a.v2")),
         "another chosen change stays" => {
-            scope.changes.add(&in_registry("deployments/n/a"), 2);
+            choose(&mut scope, &in_registry("deployments/n/a"));
             plan.add(&scope, change("deployments/n/a", "opaque", "other"));
         }
         "its claim is deleted" => {
@@ -104,13 +101,20 @@ fn reasons(key: &str, wanted: &str, living: &str, circumstance: &str) -> Vec<Str
             found.doomed_volumes.push(DoomedVolume { key, name: "v".to_owned(), is_reclaimed: true })
         }
         "a workload names it" => found.object_users.workloads.extend([(key, vec![in_registry("deployments/n/a")])]),
-        "it was written before its deletion" => plan.left_out.push((key, unknown_start(&scope, b"", 3, 3))),
+        "it was written before its deletion" => {
+            Arc::make_mut(&mut scope.changes).unknown_starts.insert(key, RevisionSet::span(3, 3));
+        }
         unknown => panic!("{unknown}"),
     }
 
     plan.add(&scope, pair);
+    plan.review_revived(&scope);
     plan.withhold_harm(&scope, found);
     plan.left_out.iter().map(|(_, why)| first_word(&format!("{why:?}")).to_owned()).collect()
+}
+
+fn choose(scope: &mut UndoScope, key: &Bytes) {
+    Arc::make_mut(&mut scope.changes).imply(key, 2).is_implied = false;
 }
 
 fn first_word(text: &str) -> &str {
@@ -123,7 +127,10 @@ fn each_row_leaves_a_key_out_for_its_reason() {
         let [expected, key, wanted, living, circumstance] = columns(row);
         assert_eq!(reasons(key, wanted, living, circumstance).last().map(String::as_str), Some(expected), "{row}");
         if !circumstance.is_empty() {
-            assert_eq!(reasons(key, wanted, living, ""), [""; 0], "without its circumstance: {row}");
+            assert!(
+                !reasons(key, wanted, living, "").contains(&expected.to_owned()),
+                "without its circumstance: {row}"
+            );
         }
     }
 }
@@ -132,5 +139,7 @@ fn each_row_leaves_a_key_out_for_its_reason() {
 fn each_reason_has_a_row() {
     let declaration = include_str!("../left_out.rs").split("pub enum LeftOutReason {").nth(1).unwrap();
     let variants = declaration.lines().take_while(|line| *line != "}").map(first_word).filter(|name| !name.is_empty());
-    assert_eq!(variants.collect::<BTreeSet<_>>(), BTreeSet::from(ROWS.map(first_word)));
+    // These two are read from the store, so the tests of the command have their examples.
+    let of_strays = ["Elsewhere", "MayBeOfRelease"];
+    assert_eq!(variants.collect::<BTreeSet<_>>(), ROWS.map(first_word).into_iter().chain(of_strays).collect());
 }

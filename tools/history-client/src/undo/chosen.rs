@@ -1,0 +1,194 @@
+//! The changes that an undo reverses. A range of revisions and `--deleted` only select them, and one plan follows.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use bytes::Bytes;
+
+use super::deletion::KeyDeletion;
+use super::gaps;
+use super::left_out::{LeftOutReason, LossReason};
+use crate::client::detached;
+use crate::history::helm_records::release_of;
+use crate::{ApiClient, BatchEntry, ChangeList, ChangeStory, ClientError, KeySelection, RevisionSet};
+
+#[derive(Clone, Debug, Default)]
+pub struct ChosenChanges {
+    pub(super) keys: BTreeMap<Bytes, ChosenKey>,
+    /// The deletions of Kubernetes objects among the changes. More may belong to them.
+    pub(super) deletions: Vec<KeyDeletion>,
+    /// What the selection has met, and passed over.
+    pub(super) left_out: BTreeMap<Bytes, LeftOutReason>,
+    /// The opaque objects whose last writes count as the start of their deletion, with a warning.
+    pub(super) guessed_starts: BTreeMap<Bytes, String>,
+    /// Those whose last writes may be edits as well.
+    pub(super) unknown_starts: BTreeMap<Bytes, RevisionSet>,
+    /// The keys and folders in which the history may lack a selected change.
+    pub(super) lost: Vec<(Bytes, LossReason)>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ChosenKey {
+    /// In order.
+    pub(super) revisions: Vec<i64>,
+    /// The key is wanted only if it is missing, so that not even `force` overwrites a later life.
+    pub(super) is_implied: bool,
+}
+
+impl ChosenChanges {
+    /// The changes that `history` lists in these revisions. `parts` are the ranges of the selection that are read.
+    pub async fn of_revisions(
+        client: &ApiClient,
+        selection: &KeySelection,
+        parts: &[KeySelection],
+        revisions: &RevisionSet,
+    ) -> Result<ChosenChanges, ClientError> {
+        let mut chosen = ChosenChanges::default();
+        let mut seen = HashSet::new();
+        for part in parts {
+            let mut versions = client.changes(&part.keys, revisions.first(), revisions.last()).await?;
+            while let Some(change) = versions.next().await? {
+                let revision = change.moment.unwrap_or_default().revision;
+                if !part.has(&change.key) || !revisions.contains(revision) {
+                    continue;
+                }
+                seen.insert(revision);
+                let story = ChangeStory::new(change);
+                let key = detached(&story.change.key);
+                let deletion = KeyDeletion::of(selection, key.clone(), &story.change);
+                // The first write of a deletion may be older than the history, so any of them stands for a named one.
+                let is_named_deletion =
+                    deletion.is_some() && selection.names(&key) && story.edits_in_deletion().is_empty();
+                if is_named_deletion || story.is_by_user(client, selection).await? {
+                    chosen.imply(&key, revision).is_implied = false;
+                    chosen.deletions.extend(deletion.filter(|deletion| deletion.facts.is_some()));
+                }
+            }
+        }
+
+        // A gap can hide only the revisions that have shown no change.
+        if seen.len() < revisions.count() {
+            for part in parts {
+                let has_objects = chosen.keys().any(|key| selection.cluster_of(key).is_some());
+                chosen.lost.extend(gaps::of_revisions(client, part, revisions.first() - 1, has_objects).await?);
+            }
+        }
+        Ok(chosen)
+    }
+
+    /// The last deletion of each key that was under way after `since`, and had begun by `until`. It passes over what
+    /// Kubernetes cleans up; that may still return with its owner or namespace.
+    pub async fn of_deletions(
+        client: &ApiClient,
+        selection: &KeySelection,
+        since: i64,
+        until: i64,
+        now: i64,
+    ) -> Result<ChosenChanges, ClientError> {
+        let mut all = KeyDeletion::ended(client, selection, since, now).await?;
+        all.extend(KeyDeletion::running(client, selection, since, now).await?);
+        let mut last = BTreeMap::new();
+        for mut deletion in all {
+            if deletion.began > until && deletion.has_mark {
+                deletion.find_mark(client, since).await?;
+            }
+            if deletion.began <= until {
+                last.insert(deletion.key.clone(), deletion);
+            }
+        }
+
+        let mut chosen =
+            ChosenChanges { lost: gaps::of_deletions(client, selection, since).await?, ..Default::default() };
+        let mut namespaces_with_releases = BTreeSet::new();
+        for (key, mut deletion) in last {
+            match deletion.cleanup(selection) {
+                Some(_) if deletion.is_made_again => {}
+                Some(why) => drop(chosen.left_out.insert(key, why)),
+                None => {
+                    chosen.imply(&key, deletion.began);
+                    if !deletion.is_made_again {
+                        namespaces_with_releases.extend(deletion.release_namespace.take());
+                    }
+                    if deletion.facts.is_some() {
+                        chosen.deletions.push(deletion);
+                    }
+                }
+            }
+        }
+        for namespace in namespaces_with_releases {
+            chosen.add_uninstalls(client, selection, &namespace, since, now).await?;
+        }
+        Ok(chosen)
+    }
+
+    /// An uninstall may keep Helm's record, and only label it. Those writes belong to the deletion of its objects.
+    async fn add_uninstalls(
+        &mut self,
+        client: &ApiClient,
+        selection: &KeySelection,
+        namespace: &str,
+        since: i64,
+        now: i64,
+    ) -> Result<(), ClientError> {
+        if !selection.has_all_dependents() {
+            return Ok(());
+        }
+        let contents = selection.of_namespace(namespace);
+        let mut entries = Vec::new();
+        let mut versions = client.changes(&contents.keys, since + 1, now).await?;
+        while let Some(change) = versions.next().await? {
+            let story = ChangeStory::new(change);
+            if contents.has(&story.change.key) && story.is_by_user(client, &contents).await? {
+                entries.push(BatchEntry::of(&story, &contents));
+            }
+        }
+
+        let mut list = ChangeList::new(&contents, since, usize::MAX);
+        list.add(entries);
+        for batch in list.finish().iter().filter(|batch| batch.is_uninstall()) {
+            if batch.entries.iter().any(|entry| self.has(&entry.key, entry.moment.revision)) {
+                for record in batch.entries.iter().filter(|entry| release_of(&entry.key).is_some()) {
+                    if selection.covers(&record.key) {
+                        self.imply(&record.key, record.moment.revision);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn imply(&mut self, key: &Bytes, revision: i64) -> &mut ChosenKey {
+        let new = || ChosenKey { revisions: Vec::with_capacity(1), is_implied: true };
+        let chosen = self.keys.entry(key.clone()).or_insert_with(new);
+        if let Err(place) = chosen.revisions.binary_search(&revision) {
+            chosen.revisions.insert(place, revision);
+        }
+        chosen
+    }
+
+    pub(super) fn has(&self, key: &[u8], revision: i64) -> bool {
+        self.keys.get(key).is_some_and(|chosen| chosen.revisions.binary_search(&revision).is_ok())
+    }
+
+    /// True if the user has selected a change of this very key.
+    pub(super) fn is_explicit(&self, key: &[u8]) -> bool {
+        self.keys.get(key).is_some_and(|chosen| !chosen.is_implied)
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.keys.keys()
+    }
+
+    pub fn count(&self) -> usize {
+        self.keys.values().map(|chosen| chosen.revisions.len()).sum()
+    }
+
+    /// The first revision and the last.
+    pub(super) fn span(&self) -> Option<(i64, i64)> {
+        let revisions = self.keys.values().flat_map(|chosen| &chosen.revisions).copied();
+        revisions.clone().min().zip(revisions.max())
+    }
+
+    pub(super) fn revisions_of(&self, key: &[u8]) -> Option<RevisionSet> {
+        RevisionSet::of(self.keys.get(key)?.revisions.iter().copied())
+    }
+}

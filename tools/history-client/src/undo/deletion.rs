@@ -1,0 +1,368 @@
+//! The deletion of one key, and the revision at which it began.
+//!
+//! A deletion may write before it deletes: an apiserver sets a `deletionTimestamp`, and Helm labels its record. The undo
+//! goes back to the version before that *mark*. An opaque object hides it:
+//!
+//! - Every write since the deletion of its namespace or definition began belongs to that deletion.
+//! - The deletion of a namespace, a definition or Helm's newest record always has a mark. The writes that lead up to a
+//!   deletion count as that, and the plan says so.
+//! - For any other object that would be a guess. It is withheld if it was written within `SPAN_MS`, unless forced.
+
+use bytes::Bytes;
+use objects::ReadableValue;
+use objects::keys::NAMESPACES;
+use rpc_wire::pb::mvccpb::KeyValue;
+use tonic::Status;
+
+use super::left_out::LeftOutReason;
+use crate::client::{detached, if_permitted};
+use crate::history::facts::{ActionKind, ObjectFacts, has_status, text};
+use crate::history::helm_records::{is_uninstalling, release_of};
+use crate::{ApiClient, ClientError, Deletions, KeySelection, one_key, pb};
+
+/// A write may belong to a deletion that follows within this time. A namespace's controller waits 5 seconds before it
+/// deletes the first object.
+pub(super) const LEAD_MS: u64 = 15_000;
+/// Writes with no longer pause between them belong together, where controllers write a status all the time. Times are
+/// exact to one second.
+const PAUSE_MS: u64 = 2000;
+/// A write that lies further before the object's own deletion is kept. Helm waits as long for a release to vanish.
+/// Namespaces and definitions have no such limit: they wait for all their objects.
+pub(super) const SPAN_MS: u64 = 300_000;
+/// The opaque versions that are looked at.
+const VERSIONS_MAX: usize = 1000;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct KeyDeletion {
+    pub(super) key: Bytes,
+    /// The write that removed the key, or one of the terminating object.
+    pub(super) moment: pb::Moment,
+    /// That revision, until an earlier beginning is found.
+    pub(super) began: i64,
+    /// The revisions that created the key, and that wrote its last value.
+    pub(super) created: i64,
+    pub(super) written: i64,
+    /// The last value has a readable mark, which an earlier write has set.
+    pub(super) has_mark: bool,
+    /// The same for the label of Helm's record.
+    pub(super) is_uninstalled: bool,
+    /// The last value is corrupt, or not kept.
+    pub(super) lacks_value: bool,
+    pub(super) is_made_again: bool,
+    /// Of the last value; `None` for a plain key.
+    pub(super) facts: Option<Box<ObjectFacts>>,
+    /// The namespace of the Helm release that had the object.
+    pub(super) release_namespace: Option<Box<str>>,
+}
+
+/// The writes that an opaque object got before its deletion, newest first.
+pub(super) struct LastWrites {
+    pub(super) moments: Vec<pb::Moment>,
+    /// They lead up to a deletion. Otherwise only a slow finalizer could make them a part of it.
+    pub(super) are_likely: bool,
+}
+
+impl KeyDeletion {
+    /// `None` unless the change removes its key, or leaves its object terminating.
+    pub(super) fn of(selection: &KeySelection, key: Bytes, change: &pb::Change) -> Option<KeyDeletion> {
+        if change.after.as_ref().is_some_and(|after| !ObjectFacts::of(&after.value).is_terminating) {
+            return None;
+        }
+
+        let unknown = KeyValue::default();
+        let last = change.before.as_ref().or(change.after.as_ref()).unwrap_or(&unknown);
+        let value = ReadableValue::of(&last.value);
+        let facts = ObjectFacts::of_readable(selection.registry_of(&key).folder(&key), &last.value, &value).at(&key);
+        let release =
+            value.object().map(|object| text(object, "/metadata/annotations/meta.helm.sh~1release-namespace"));
+        let moment = change.moment.unwrap_or_default();
+        Some(KeyDeletion {
+            moment,
+            began: moment.revision,
+            created: last.create_revision,
+            written: last.mod_revision,
+            has_mark: facts.is_terminating,
+            is_uninstalled: is_uninstalling(&key, &last.value),
+            lacks_value: change.before.is_none() || change.before_is_corrupt,
+            is_made_again: change.is_made_again,
+            release_namespace: release.filter(|name| !name.is_empty()).map(Box::from),
+            facts: facts.is_of_apiserver().then(|| Box::new(facts)),
+            key,
+        })
+    }
+
+    /// The deletions that have removed their keys after `since`, in order.
+    pub(super) async fn ended(
+        client: &ApiClient,
+        selection: &KeySelection,
+        since: i64,
+        now: i64,
+    ) -> Result<Vec<KeyDeletion>, ClientError> {
+        let mut all = Vec::new();
+        if since >= now {
+            return Ok(all);
+        }
+        let mut deletions = client.deletions(&selection.keys, since + 1, now).await?;
+        while let Some(change) = deletions.next().await? {
+            if selection.has(&change.key) {
+                all.extend(KeyDeletion::of(selection, detached(&change.key), &change));
+            }
+        }
+        Ok(all)
+    }
+
+    /// The deletions that began after `since`, and have not ended.
+    pub(super) async fn running(
+        client: &ApiClient,
+        selection: &KeySelection,
+        since: i64,
+        now: i64,
+    ) -> Result<Vec<KeyDeletion>, ClientError> {
+        let mut all = Vec::new();
+        let mut add = |object: &pb::Change| all.extend(KeyDeletion::of(selection, detached(&object.key), object));
+        Deletions::each_running(client, selection, since, now, &mut add).await?;
+        Ok(all)
+    }
+
+    /// False if the value is not there: then nothing can be restored.
+    pub(super) fn is_opaque(&self) -> bool {
+        !self.lacks_value && self.facts.as_ref().is_some_and(|facts| facts.is_opaque)
+    }
+
+    pub(super) fn is_namespace(&self, selection: &KeySelection) -> bool {
+        selection.registry.folder(&self.key) == NAMESPACES || self.facts.as_ref().is_some_and(|it| it.is_namespace)
+    }
+
+    /// The reason to leave the object to Kubernetes even if its owner or namespace returns.
+    pub(super) fn upkeep(&self, selection: &KeySelection) -> Option<LeftOutReason> {
+        let folder = selection.registry_of(&self.key).folder(&self.key);
+        if selection.names(&self.key) { None } else { self.facts.as_ref()?.why_left_out(folder, ActionKind::Revive) }
+    }
+
+    /// Why this counts as the work of Kubernetes, and not as somebody's deletion.
+    pub(super) fn cleanup(&self, selection: &KeySelection) -> Option<LeftOutReason> {
+        let facts = self.facts.as_ref()?;
+        if selection.names(&self.key) {
+            return None;
+        }
+        let owned = facts.owners.first().map(|owner| LeftOutReason::Owned(owner.to_string()));
+        self.upkeep(selection).or(owned).or(facts.is_finished.then_some(LeftOutReason::Finished))
+    }
+
+    /// Moves `began` back to the write of a readable mark, as far as that is later than `floor`.
+    pub(super) async fn find_mark(&mut self, client: &ApiClient, floor: i64) -> Result<(), Status> {
+        if self.has_mark {
+            self.began = marked_at(client, &self.key, self.began, floor).await?.unwrap_or(self.began);
+        }
+        Ok(())
+    }
+
+    /// The revision at which the key was removed, and the one before its next life. `now` stands for either.
+    pub(super) async fn end(&self, client: &ApiClient, now: i64) -> Result<(i64, i64), Status> {
+        let keys = Some(one_key(self.key.clone()));
+        let request = pb::VersionsRequest { keys, from: self.began, upto: now, keys_only: true, ..Default::default() };
+        let changes = client.versions(request).await?.all().await?;
+        let mut ends = changes.iter().skip_while(|change| change.after.is_some()).filter_map(|change| change.moment);
+        Ok((ends.next().map_or(now, |removal| removal.revision), ends.next().map_or(now, |next| next.revision - 1)))
+    }
+
+    /// The writes after a revision, newest first, back to the creation or to an undo. The last of the list is the
+    /// version before them.
+    async fn last_versions(&self, client: &ApiClient, after: i64, span_ms: u64) -> Result<Vec<PastVersion>, Status> {
+        let mut versions = Vec::<PastVersion>::new();
+        let mut walk = client.back_from(self.key.clone(), self.moment.revision - 1);
+        while let Some(change) = walk.next().await? {
+            let (Some(version), Some(moment)) = (&change.after, change.moment) else { break };
+            // An undo gives each object a revision of its own by repeating its bytes.
+            if change.before.as_ref().is_some_and(|before| before.value == version.value) {
+                continue;
+            }
+            versions.push(PastVersion { moment, is_creation: version.version == 1 });
+
+            // A time of 0 is unknown.
+            let is_recent = moment.revision > after && moment.time_ms > self.moment.time_ms.saturating_sub(span_ms);
+            if !is_recent || change.before.is_none() || change.is_by_undo || versions.len() > VERSIONS_MAX {
+                break;
+            }
+        }
+        Ok(versions)
+    }
+
+    /// The writes after `floor` that left Helm's record with the label of an uninstall.
+    pub(super) async fn uninstall_writes(&self, client: &ApiClient, floor: i64) -> Result<Vec<i64>, Status> {
+        let mut writes = Vec::new();
+        let mut walk = client.back_from(self.key.clone(), self.moment.revision - 1);
+        while let Some(pb::Change { before: Some(_), after: Some(record), .. }) = walk.next().await?
+            && record.mod_revision > floor
+            && is_uninstalling(&self.key, &record.value)
+        {
+            writes.push(record.mod_revision);
+        }
+        Ok(writes)
+    }
+
+    /// The revisions of the writes to this life of the key after a revision.
+    pub(super) async fn writes_after(&self, client: &ApiClient, revision: i64) -> Result<Vec<i64>, Status> {
+        if self.written <= revision {
+            return Ok(Vec::new());
+        }
+        let mut versions = self.last_versions(client, revision, u64::MAX).await?;
+        versions.pop();
+        Ok(versions.iter().map(|version| version.moment.revision).collect())
+    }
+
+    /// The writes of an opaque object after `floor` that may have begun its deletion.
+    pub(super) async fn last_writes(
+        &self,
+        client: &ApiClient,
+        selection: &KeySelection,
+        floor: i64,
+    ) -> Result<LastWrites, Status> {
+        let is_container = selection.is_container(&self.key);
+        let mut versions = Vec::new();
+        if self.written > floor.max(self.created) {
+            versions = self.last_versions(client, floor, if is_container { u64::MAX } else { SPAN_MS }).await?;
+        }
+
+        let mut deletions = Vec::new();
+        if is_container && let Some(oldest) = versions.iter().rev().nth(1) {
+            let contents = selection.of_key(self.key.clone()).with_contents();
+            let reading = client.deletions(&contents.keys, oldest.moment.revision, self.moment.revision).await;
+            if let Some(mut reading) = if_permitted(reading)? {
+                while let Some(change) = reading.next().await? {
+                    if contents.has(&change.key) && !contents.is_ephemeral(&change.key) {
+                        deletions.extend(change.moment);
+                    }
+                }
+            }
+        }
+        deletions.push(self.moment);
+
+        let likely = writes_of_deletion(&versions, &deletions, has_status(selection.registry.folder(&self.key)));
+        // The writes that follow a creation at once are its controller's.
+        let mut writes = versions.iter().zip(versions.iter().skip(1));
+        let possible =
+            writes.position(|(write, replaced)| write.pause_after(replaced) > PAUSE_MS).map_or(0, |nth| nth + 1);
+        let count = if likely > 0 { likely } else { possible };
+        Ok(LastWrites { moments: versions.iter().take(count).map(|it| it.moment).collect(), are_likely: likely > 0 })
+    }
+
+    /// For the skipped writes of an opaque object, newest first.
+    pub(super) fn guess_warning(&self, skipped: &[pb::Moment]) -> Option<String> {
+        let first = skipped.last()?;
+        let seconds = self.moment.time_ms.saturating_sub(first.time_ms).div_ceil(1000).max(1);
+        Some(format!(
+            "the writes of the {seconds} s before its deletion count as part of it, so it returns as of revision {}; \
+             if they were edits, undo this key with --to {} --changed --force",
+            first.revision - 1,
+            self.written
+        ))
+    }
+
+    /// True for a namespace, a definition and a record of Helm.
+    pub(super) fn always_has_mark(&self, selection: &KeySelection) -> bool {
+        selection.is_container(&self.key) || release_of(&self.key).is_some()
+    }
+}
+
+/// The first write of the deletion that has marked or removed a key at a revision. It is later than `floor`, and the
+/// version before it is kept.
+pub(super) async fn marked_at(
+    client: &ApiClient,
+    key: &Bytes,
+    revision: i64,
+    floor: i64,
+) -> Result<Option<i64>, Status> {
+    let mut began = None;
+    let mut versions = client.back_from(key.clone(), revision);
+    while let Some(pb::Change { before: Some(before), moment: Some(moment), .. }) = versions.next().await?
+        && moment.revision > floor
+    {
+        began = Some(moment.revision);
+        if !ObjectFacts::of(&before.value).is_terminating {
+            break;
+        }
+    }
+    Ok(began)
+}
+
+/// What the rule needs of one opaque version.
+struct PastVersion {
+    moment: pb::Moment,
+    is_creation: bool,
+}
+
+impl PastVersion {
+    fn pause_after(&self, replaced: &PastVersion) -> u64 {
+        self.moment.time_ms.saturating_sub(replaced.moment.time_ms)
+    }
+}
+
+/// The number of the newest versions that lead up to one of the deletions. The oldest version is never among them.
+fn writes_of_deletion(versions: &[PastVersion], deletions: &[pb::Moment], has_status: bool) -> usize {
+    // Each write with the version that it replaced.
+    let writes: Vec<(&PastVersion, &PastVersion)> = versions.iter().zip(versions.iter().skip(1)).collect();
+    let precedes_deletion = |nth: &usize| {
+        let written = writes.get(*nth).map(|(write, _)| write.moment).unwrap_or_default();
+        let next_write = nth.checked_sub(1).and_then(|newer| versions.get(newer));
+        let next_deletion = deletions.get(deletions.partition_point(|moment| moment.revision <= written.revision));
+        next_deletion.is_some_and(|deletion| {
+            deletion.time_ms.saturating_sub(written.time_ms) <= LEAD_MS
+                && next_write.is_none_or(|next| next.moment.revision > deletion.revision)
+        })
+    };
+    let Some(opening) = (0..writes.len()).rfind(precedes_deletion) else { return 0 };
+
+    let pause_before = |nth: usize| writes.get(nth).map_or(0, |(write, replaced)| write.pause_after(replaced));
+    let pause_max = if has_status { PAUSE_MS } else { LEAD_MS };
+    let oldest = (opening..writes.len()).find(|nth| pause_before(*nth) > pause_max).unwrap_or(writes.len());
+    // If the writes to an object never paused for long, the longest pause separates its creation from its deletion. Its
+    // first write belongs to the creation, unless it is the only write.
+    let never_rested = versions.get(oldest).is_some_and(|version| version.is_creation);
+    let oldest = match never_rested && !has_status {
+        true => (opening..oldest - 1).rev().max_by_key(|nth| pause_before(*nth)).unwrap_or(opening),
+        false => oldest,
+    };
+    writes.len().min(oldest + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each word is a second and an event, in order: `D` deletes a key, and `o` writes a version, first the creation.
+    fn skipped(story: &str, has_status: bool) -> usize {
+        let mut versions = Vec::new();
+        let mut deletions = Vec::new();
+        for (revision, word) in (1..).zip(story.split(' ')) {
+            let (second, event) = word.split_at(word.len() - 1);
+            let moment = pb::Moment { revision, time_ms: second.parse::<u64>().expect("a number") * 1000 };
+            match event {
+                "D" => deletions.push(moment),
+                _ => versions.push(PastVersion { moment, is_creation: versions.is_empty() }),
+            }
+        }
+
+        versions.reverse();
+        writes_of_deletion(&versions, &deletions, has_status)
+    }
+
+    #[test]
+    fn the_writes_that_lead_to_a_deletion_are_skipped_and_edits_are_kept() {
+        for (what, story, has_status, expected) in [
+            ("a mark, then a teardown", "1o 2o 60o 60D 61D", false, 1),
+            ("writes before and within the teardown", "1o 2o 60o 61o 61D 70o 120D", false, 3),
+            ("made and deleted at once", "1o 1o 1o 1D", false, 1),
+            ("the same with a status, which a controller writes too", "1o 1o 1o 1D", true, 2),
+            ("a hook between two writes", "1o 2o 60o 63o 63D", false, 2),
+            ("the same, soon after the making", "1o 9o 14o 17o 17D", false, 2),
+            ("two finalizers", "1o 60o 64o 69D", false, 2),
+            ("a namespace", "1o 60o 66D 67o 95D 96o 96D", true, 3),
+            ("an edit some time before", "1o 40o 60D", true, 0),
+            ("an edit just after another key's deletion", "1o 39D 40o 60D", true, 0),
+            ("the creation", "1o 1D", true, 0),
+        ] {
+            assert_eq!(skipped(story, has_status), expected, "{what}");
+        }
+    }
+}
