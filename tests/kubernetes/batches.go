@@ -45,7 +45,7 @@ func (c listedChange) pausedSince(earlier listedChange) bool {
 }
 
 func badBatches(t *test) {
-	s, m := controlledScene(t)
+	s, m := controlledScene(t, options{flags: keepsSecrets})
 	t.part("add-ons begin to write", func(p *part) {
 		p.create(s.a, "/api/v1/namespaces", literal(`{"metadata": {"name": "release"}}`))
 		s.startNoise(p, m.namespace, "release")
@@ -53,8 +53,10 @@ func badBatches(t *test) {
 	history := func(p *part, namespace string) string {
 		p.awaitQuiet(s.c)
 		told := p.sternpost(s.c, "history -n "+namespace)
+		// The heading names the folders whose history is skipped.
+		_, rows, _ := strings.Cut(told, "\nhidden: ")
 		for _, noise := range []string{"/pods/", "/replicasets/", "/events/", "/endpoint", " status.", "/podlinks/"} {
-			p.holds(!strings.Contains(told, noise), "%s is listed:\n%s", noise, told)
+			p.holds(rows != "" && !strings.Contains(rows, noise), "%s is listed:\n%s", noise, told)
 		}
 		p.holds(strings.Count(told, "/noise  changed") == 1 && strings.Contains(told, "folded: "), "the add-on is not folded into its last change:\n%s", told)
 		return told

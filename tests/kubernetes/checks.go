@@ -74,6 +74,7 @@ type test struct {
 	namespace      string // a name that no other check uses
 	name           string // of the check
 	scale          float64
+	env            []string // of the programs that the check runs, beside the judge's
 	passed, failed int64
 }
 

@@ -49,7 +49,11 @@ var comparedTypes = map[string]string{
 // underControllers gives the check for a cluster that encrypts these resources; "" encrypts none.
 func underControllers(encrypted string) func(t *test) {
 	return func(t *test) {
-		c, server := t.alone(options{kind: "sternpost"}, encryptionFlags(t, encrypted)...)
+		var o options
+		if encrypted == "" {
+			o.flags = keepsSecrets
+		}
+		c, server := t.livedIn(o, encryptionFlags(t, encrypted)...)
 		s := &scene{c: c, a: server.admin, config: filepath.Join(c.dir, "kubeconfig")}
 		mishaps := s.mishaps()
 		t.part("the objects are made", func(p *part) {
@@ -63,6 +67,7 @@ func underControllers(encrypted string) func(t *test) {
 			})
 			p.awaitQuiet(c)
 			p.awaitQuiet(c)
+			p.endHistory(c)
 		})
 		if t.failed > 0 {
 			return

@@ -4,6 +4,7 @@ package main
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path"
@@ -16,7 +17,7 @@ func decoding(t *test) {
 	c, s := t.alone(options{kind: "sternpost"})
 	t.part("every stored object decodes to the apiserver's JSON", func(p *part) {
 		p.stock(s.admin, 2)
-		p.compareAll(c, s.admin)
+		p.compareAll(c, s.admin, 0)
 	})
 }
 
@@ -24,7 +25,7 @@ func decoding(t *test) {
 func (p *part) program(input, binary string, args ...string) string {
 	cmd := exec.CommandContext(p.ctx, os.Getenv(binary), args...)
 	var complaint bytes.Buffer
-	cmd.Stdin, cmd.Stderr = strings.NewReader(input), &complaint
+	cmd.Stdin, cmd.Stderr, cmd.Env = strings.NewReader(input), &complaint, append(os.Environ(), p.t.env...)
 	output, err := cmd.Output()
 	p.must(err, "%v: %s", args, &complaint)
 	return string(output)
@@ -34,8 +35,9 @@ func (p *part) sternpost(c *cluster, line string) string {
 	return p.program("", "STERNPOST_BINARY", append(strings.Fields(line), "--endpoints", c.store.url)...)
 }
 
-// compareAll finds each object that the apiserver lists by kubectl's name for it, at its resourceVersion.
-func (p *part) compareAll(c *cluster, a *api) {
+// compareAll finds each object that the apiserver lists by kubectl's name for it, at its resourceVersion or, if that
+// is older, at the revision floor.
+func (p *part) compareAll(c *cluster, a *api, floor int64) {
 	versions, objects, kinds := []string{"/api/v1"}, 0, map[string]bool{}
 	for _, group := range objectsAt(p.get(a, "/apis"), "groups") {
 		// Both are stored in another version than they are served in.
@@ -51,7 +53,7 @@ func (p *part) compareAll(c *cluster, a *api) {
 			for _, served := range p.get(a, path.Join(version, resource.text("name"))).items() {
 				var shown object
 				line := "show -o json --namespace=" + served.text("metadata", "namespace") + " " + resource.text("name") + "/" + served.name()
-				p.must(json.Unmarshal([]byte(p.sternpost(c, line+" --at "+served.text("metadata", "resourceVersion"))), &shown), "%s", line)
+				p.must(json.Unmarshal([]byte(p.sternpost(c, fmt.Sprint(line, " --at ", max(floor, served.revision())))), &shown), "%s", line)
 				p.holds(shown.text("kind") == resource.text("kind"), "%s: %v", line, shown)
 				for _, o := range []object{served, shown} {
 					delete(o, "kind")

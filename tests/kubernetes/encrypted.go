@@ -19,7 +19,7 @@ const (
 )
 
 func encryptedWorkloads(t *test) {
-	s, m := controlledScene(t, encryptionFlags(t, "*.*")...)
+	s, m := controlledScene(t, options{}, encryptionFlags(t, "*.*")...)
 	var before map[string]string
 	t.part("custom resources own Deployments and DaemonSets", func(p *part) {
 		before = s.buildOwned(p, m, "deployments", "daemonsets")
@@ -90,6 +90,7 @@ func (s *scene) buildOwned(p *part, m *mishap, folders ...string) map[string]str
 	s.kubectl(p, m, "set image "+strings.Join(folders, ",")+" --all app=app:2")
 	await(2)
 	p.awaitQuiet(s.c)
+	p.endHistory(s.c)
 	return s.ownedState(p, m)
 }
 
@@ -138,6 +139,7 @@ func (s *scene) followAdvice(p *part, m *mishap, said string) {
 // undo returns all the output of `sternpost undo --yes`, and its exit code.
 func (p *part) undo(words string) (string, int) {
 	command := exec.CommandContext(p.ctx, os.Getenv("STERNPOST_BINARY"), strings.Fields("undo --yes "+words)...)
+	command.Env = append(os.Environ(), p.t.env...)
 	said, _ := command.CombinedOutput()
 	return string(said), command.ProcessState.ExitCode()
 }

@@ -17,9 +17,9 @@ const (
 	owners = 8
 )
 
-// controlledScene is a cluster whose controllers run, with the check's namespace. The flags are the apiserver's.
-func controlledScene(t *test, flags ...string) (*scene, *mishap) {
-	c, server := t.alone(options{kind: "sternpost"}, flags...)
+// controlledScene is a lived-in cluster whose controllers run, with the check's namespace. The flags are the apiserver's.
+func controlledScene(t *test, o options, flags ...string) (*scene, *mishap) {
+	c, server := t.livedIn(o, flags...)
 	s := &scene{c: c, a: server.admin, config: filepath.Join(c.dir, "kubeconfig")}
 	var manager *exec.Cmd
 	s.restartControllers = func(p *part) {
@@ -50,7 +50,7 @@ func (s *scene) awaitRollouts(p *part) {
 }
 
 func badEdits(t *test) {
-	s, m := controlledScene(t)
+	s, m := controlledScene(t, options{})
 	edits := []string{"set image deploy/web app=app:broken", "set env deploy/web MODE=broken", "scale deploy/web --replicas=3",
 		"label deploy/web tier=broken", "set resources deploy/web --limits=memory=1Mi"}
 	content := func(p *part) string {
@@ -61,6 +61,7 @@ func badEdits(t *test) {
 		s.startNoise(p, m.namespace)
 		s.add(p, m, "deployments", "web", "", deploymentSpec("web"))
 		s.awaitRollouts(p)
+		p.endHistory(s.c)
 	})
 
 	for round := 0; round < rounds && t.failed == 0; round++ {
@@ -86,7 +87,7 @@ func badEdits(t *test) {
 }
 
 func ownedDeployments(t *test) {
-	s, m := controlledScene(t)
+	s, m := controlledScene(t, options{})
 	// With their owners: a Deployment that has lost its owner would stay too.
 	state := func(p *part) map[string]string {
 		all := map[string]string{}
@@ -105,6 +106,7 @@ func ownedDeployments(t *test) {
 			s.add(p, m, "deployments", name, ownedBy(owner), deploymentSpec(name))
 		}
 		s.awaitRollouts(p)
+		p.endHistory(s.c)
 		before = state(p)
 		p.holds(len(before) == 3*owners, "there are %d objects", len(before))
 	})

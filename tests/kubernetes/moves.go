@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"time"
 
 	"sternpost/tests/etcd/servers"
@@ -45,7 +46,7 @@ func moves(t *test) {
 }
 
 // moveStore restores a snapshot of the store with the tool of the other kind, and serves it at the same address.
-func (p *part) moveStore(c *cluster, kind servers.Kind) {
+func (p *part) moveStore(c *cluster, kind servers.Kind, flags ...string) {
 	dir := filepath.Join(c.dir, "to-"+string(kind))
 	stream, err := c.store.client.Snapshot(p.ctx)
 	p.must(err, "a snapshot")
@@ -62,6 +63,6 @@ func (p *part) moveStore(c *cluster, kind servers.Kind) {
 	}
 	said, err := exec.CommandContext(p.ctx, tool, args...).CombinedOutput()
 	p.must(err, "the restore: %s", said)
-	c.store.server, err = servers.StartURL(p.ctx, kind, binary, dir, c.store.url, nil)
+	c.store.server, err = servers.StartURL(p.ctx, kind, binary, dir, c.store.url, c.store.tls, slices.Concat(flags, c.store.linkFlags)...)
 	p.must(err, "the new store")
 }

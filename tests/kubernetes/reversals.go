@@ -76,7 +76,7 @@ func editedKinds() []editedKind {
 }
 
 func randomReversals(t *test) {
-	c, server := t.alone(options{kind: "sternpost"})
+	c, server := t.livedIn(options{flags: keepsSecrets})
 	s := &scene{c: c, a: server.admin, config: filepath.Join(c.dir, "kubeconfig")}
 	t.part("the definition is served", func(p *part) {
 		p.writeKubeconfig(c, server, s.config)
@@ -160,12 +160,13 @@ func (s *scene) reverseRandomEdit(p *part, kind editedKind, name string) string 
 // judgeReversal undoes the edit that made the first of the later versions, and compares with the apiserver's dry run of the patch.
 func (s *scene) judgeReversal(p *part, path string, before object, later ...object) string {
 	after, living := later[0], later[len(later)-1]
-	words := fmt.Sprintf("%d..%[1]d --no-wait --show-secrets --endpoints %s", after.revision(), s.c.store.url)
+	words := fmt.Sprintf("%d..%[1]d -A --no-wait --show-secrets --endpoints %s", after.revision(), s.c.store.url)
 	story := fmt.Sprintf("\nbefore %s\nafter  %s\nliving %s\n", substance(before), substance(after), substance(living))
 	plan, exit := p.undo(words + " --dry-run")
-	if strings.Contains(plan, "conflict: ") || strings.Contains(plan, "undone already") {
+	if isConflict := strings.Contains(plan, "conflict: "); isConflict || strings.Contains(plan, "none of these changes is left") {
 		touches := func(version object) bool { return overlaps(before.copied(), after.copied(), version.copied()) }
-		p.holds(exit == 1 && slices.ContainsFunc(later, touches), "no later write has touched the edit:%s%s", story, plan)
+		p.holds(slices.ContainsFunc(later, touches), "no later write has touched the edit:%s%s", story, plan)
+		p.holds((exit == 1) == isConflict, "the exit code is %d:%s%s", exit, story, plan)
 		return "overtaken"
 	}
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -35,6 +36,9 @@ type store struct {
 	url     string
 	client  *clientv3.Client
 	flags   []string // that apiservers reach it by
+	// With mutual, these are the server's flags for TLS, and what the client shows.
+	linkFlags []string
+	tls       *tls.Config
 }
 
 func startStore(ctx context.Context, kind servers.Kind, dir string, p *pki, o options) (*store, error) {
@@ -57,14 +61,13 @@ func startStore(ctx context.Context, kind servers.Kind, dir string, p *pki, o op
 	if err != nil {
 		return nil, err
 	}
-	url, flags := "http://"+address, o.flags
-	var client *tls.Config
+	url := "http://" + address
 	s := &store{}
 	switch o.link {
 	case mutual:
-		url, client = "https://"+address, p.clientConfig("store-client")
-		flags = append(flags, "--client-cert-auth", "--trusted-ca-file="+p.path("ca.crt"),
-			"--cert-file="+p.path("server.crt"), "--key-file="+p.path("server.key"))
+		url, s.tls = "https://"+address, p.clientConfig("store-client")
+		s.linkFlags = []string{"--client-cert-auth", "--trusted-ca-file=" + p.path("ca.crt"),
+			"--cert-file=" + p.path("server.crt"), "--key-file=" + p.path("server.key")}
 		s.flags = []string{"--etcd-cafile=" + p.path("ca.crt"),
 			"--etcd-certfile=" + p.path("store-client.crt"), "--etcd-keyfile=" + p.path("store-client.key")}
 	case socket:
@@ -76,15 +79,15 @@ func startStore(ctx context.Context, kind servers.Kind, dir string, p *pki, o op
 		if err != nil {
 			return nil, err
 		}
-		s.flags = append(s.flags, "--etcd-servers-overrides=/"+o.late+"#http://"+relay)
+		s.flags = append(s.flags, "--etcd-servers-overrides=/"+o.late+"#"+strings.Replace(url, address, relay, 1))
 	}
-	if s.server, err = servers.StartURL(ctx, kind, binary, dir, url, client, flags...); err != nil {
+	if s.server, err = servers.StartURL(ctx, kind, binary, dir, url, s.tls, slices.Concat(o.flags, s.linkFlags)...); err != nil {
 		// What did not answer in time may still run.
 		s.end()
 		return nil, err
 	}
 	s.client, err = clientv3.New(clientv3.Config{
-		Endpoints: []string{url}, TLS: client, DialTimeout: 5 * time.Second, Logger: zap.NewNop(),
+		Endpoints: []string{url}, TLS: s.tls, DialTimeout: 5 * time.Second, Logger: zap.NewNop(),
 	})
 	return s, err
 }

@@ -20,7 +20,7 @@ const shops = 50
 func undoing(t *test) {
 	// Admission must hear of a restored namespace before a controller hears of its objects, even if it hears late.
 	// The Secrets are not encrypted, and must come back after a compaction too.
-	c, s := t.alone(options{kind: "sternpost", late: "namespaces", flags: []string{"--history-plaintext-secrets"}})
+	c, s := t.livedIn(options{late: "namespaces", flags: keepsSecrets})
 	a, n, config := s.admin, " -n "+t.namespace+" ", filepath.Join(c.dir, "kubeconfig")
 	kubectl := func(p *part, input, line string) string {
 		return p.program(input, "KUBECTL_BINARY", append(strings.Fields(line+n), "--kubeconfig", config, "--cache-dir", c.dir)...)
@@ -31,14 +31,19 @@ func undoing(t *test) {
 		p.stock(a, shops)
 		p.awaitRest(a)
 	})
-	t.part("every stored object decodes to the apiserver's JSON", func(p *part) { p.compareAll(c, a) })
+	t.part("every stored object decodes to the apiserver's JSON", func(p *part) {
+		c.strangers.Lock()
+		defer c.strangers.Unlock()
+		p.compareAll(c, a, must(c.store.revision(p.ctx)))
+	})
+	t.part("the objects grow older than the history", func(p *part) { p.endHistory(c) })
 	t.part("history names the tools, and undo --changed raises the generation", func(p *part) {
 		to := must(c.store.revision(p.ctx))
 		kubectl(p, "", "set image deploy/web-0 nginx=nginx:1.27")
 		kubectl(p, "", "scale deploy/web-0 --replicas=3")
 		told := p.sternpost(c, "history deploy/web-0"+n)
 		for _, line := range []string{"by kubectl-set  (generation 2)\n", "containers[nginx].image: nginx:1.25 -> nginx:1.27\n", "by kubectl/scale  (generation 3)\n", "spec.replicas: 1 -> 3\n"} {
-			p.holds(strings.Contains(told, line) && strings.Count(told, " rev ") == 3, "no %q in\n%s", line, told)
+			p.holds(strings.Contains(told, line) && strings.Count(told, "  changed by ") == 2, "no %q in\n%s", line, told)
 		}
 		p.awaitQuiet(c)
 		p.sternpost(c, fmt.Sprint("undo deploy/web-0 --changed --yes", n, "--to ", to))
@@ -60,7 +65,7 @@ func undoing(t *test) {
 		kubectl(p, "", "scale deploy/web-2 --replicas=2")
 		highest := p.get(a, t.deployments()+"/web-2").number("metadata", "generation")
 		kubectl(p, "", "delete ns "+t.namespace)
-		p.must(c.store.compact(p.ctx, must(c.store.revision(p.ctx))), "compact")
+		time.Sleep(strangerInterval)
 		plan := p.sternpost(c, "undo --yes"+n+"--to "+to.Format(time.RFC3339Nano))
 		p.awaitRest(a)
 		p.awaitQuiet(c)
@@ -85,7 +90,7 @@ func undoing(t *test) {
 		p.awaitRest(a)
 		p.awaitQuiet(c)
 		p.holds(maps.Equal(before, p.essence(a, paths...)), "the objects differ after\n%s", plan)
-		p.holds(strings.Contains(plan, "while its owner Deployment web-4 lived"), "the old ReplicaSet is not left out in\n%s", plan)
+		p.holds(strings.Contains(plan, "not deleted with its owner Deployment web-4"), "the old ReplicaSet is not left out in\n%s", plan)
 	})
 	t.part("a deleted definition comes back with its objects", func(p *part) {
 		widgets := "/apis/example.com/v1/namespaces/" + t.namespace + "/widgets"
@@ -121,7 +126,7 @@ func undoing(t *test) {
 		if _, rest, isMissing := strings.Cut(p.sternpost(c, listing), "\n  sternpost undo "); isMissing {
 			rest, _, _ = strings.Cut(rest, "\n")
 			said, exit = p.undo(rest)
-			p.holds(exit == 0 || strings.Contains(said, "nothing to undo"), "the exit code is %d after\n%s", exit, said)
+			p.holds(exit == 0, "the exit code is %d after\n%s", exit, said)
 		}
 		p.awaitRest(a)
 		p.holds(p.get(a, t.in("configmaps/web-3")).text("metadata", "deletionTimestamp") == "", "it is still terminating")

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"sync"
 
 	"sternpost/tests/etcd/servers"
 )
@@ -26,6 +27,8 @@ type cluster struct {
 	env     []string
 	store   *store
 	servers []*apiserver
+	// strangers is held while the strangers of a lived-in cluster write and compact.
+	strangers sync.Mutex
 }
 
 // options are what a cluster is made with.

@@ -5,6 +5,7 @@ import "./scenes/values.mjs";
 import "./scenes/namespaces.mjs";
 import "./scenes/batches.mjs";
 import "./scenes/writers.mjs";
+import "./scenes/tenants.mjs";
 import "./scenes/access.mjs";
 import "./scenes/members.mjs";
 import "./scenes/size.mjs";

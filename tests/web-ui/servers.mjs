@@ -54,6 +54,8 @@ export async function until(what, attempt, patienceMs = 120_000) {
 export class Server {
   // The token that `etcd` sends.
   token = null;
+  // The one with which the page begins.
+  pageToken = null;
 
   // A later flag replaces an earlier one.
   constructor(flags) {

@@ -24,8 +24,14 @@ export const sees = (selector, hasText) => page.locator(selector, {hasText}).fir
 export const lacks = (selector, hasText) => page.locator(selector, {hasText}).first().waitFor({state: "detached"});
 export const open = link => page.goto(`${server.pageUrl}/${link}`);
 
+export async function logIn(name, password = "secret") {
+  await page.getByLabel("User").fill(name);
+  await page.getByLabel("Password").fill(password);
+  await button("Log in").click();
+}
+
 export const deployment = (manager, replicas, image, more = {}) => JSON.stringify({
-  apiVersion: "apps/v1", kind: "Deployment", metadata: {name: "web", managedFields: [{manager, fieldsV1: {"f:spec": {}}}], ...more.metadata},
+  apiVersion: "apps/v1", kind: "Deployment", metadata: {name: "web", uid: "web", managedFields: [{manager, fieldsV1: {"f:spec": {}}}], ...more.metadata},
   spec: {replicas, template: {spec: {containers: [{name: "nginx", image}]}}}, status: more.status,
 });
 
@@ -83,6 +89,12 @@ async function playOne(browser, {name, options, play}) {
     page.on("console", message => /Content Security|Trusted/.test(message.text()) && complaints.push(message.text()));
     page.on("request", sent => sent.url().startsWith(`${server.pageUrl}/`) || complaints.push(`a request to ${sent.url()}`));
     page.on("response", response => response.status() === 404 && complaints.push(`${response.url()} is missing`));
+    if (server.pageToken) {
+      await page.addInitScript(token => {
+        if (!sessionStorage.getItem("has begun")) sessionStorage.setItem("token", token);
+        sessionStorage.setItem("has begun", "yes");
+      }, server.pageToken);
+    }
     await open(options.at ?? "");
     await play();
     assert.deepEqual(complaints, []);

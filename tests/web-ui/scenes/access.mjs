@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import {execFileSync, spawnSync} from "node:child_process";
 import {base64, newDirectory} from "../servers.mjs";
-import {anchor, button, call, filledServer, page, row, scene, sees, server} from "../stage.mjs";
+import {anchor, button, call, filledServer, logIn, page, row, scene, sees, server} from "../stage.mjs";
 
 const RESTORE = {restore: {key: base64("/app/colour"), revision: 12, reveal: false, shown: 13}};
 const statusOf = async (body, headers) => (await call(body, headers)).status;
@@ -20,7 +20,7 @@ scene("the page is read-only and local by default", {at: "#/keys?key=/app/colour
   assert.deepEqual([await button("Undo this change").count(), await statusOf(RESTORE)], [0, 403]);
   await anchor("Changes").click();
   await sees(".read-only", "without --ui-write");
-  await page.locator(".batch", {hasText: "deleted /app/colour"}).getByText("sternpost undo 13..13", {exact: true}).waitFor();
+  await page.locator(".batch", {hasText: "deleted /app/colour"}).getByText("sternpost undo 13..13 /app/colour", {exact: true}).waitFor();
   for (const flags of [["--listen-ui-urls=http://0.0.0.0:0"], ["--listen-ui-urls=https://0.0.0.0:0", "--auto-tls"]]) {
     assert.match(String(spawnSync(process.env.STERNPOST_BINARY, flags, {timeout: 10000}).stderr), /needs https:\/\/ and --trusted-ca-file/);
   }
@@ -40,12 +40,6 @@ async function withUsers(flags) {
   await filled.etcd("auth/role/grant", {name: "ann", perm: {permType: "READ", key: base64("/jobs/backup")}});
   await filled.etcd("auth/enable");
   return filled;
-}
-
-async function logIn(name, password = "secret") {
-  await page.getByLabel("User").fill(name);
-  await page.getByLabel("Password").fill(password);
-  await button("Log in").click();
 }
 
 scene("users log in, and reach the view of their link", {begin: withUsers, flags: ["--ui-write"], at: "#/keys?key=/app/colour"}, async () => {

@@ -109,8 +109,12 @@ scene("the keyboard alone goes back in time and restores a key", WRITABLE, async
 
 scene("a key beyond the first names is in the tree, and a deleted folder leads to its undo", WRITABLE, async () => {
   await server.putAll(Array.from({length: 1100}, (_, nth) => [`/many/k${1000 + nth}`, "v"]));
+  await server.put("/many/last", "v".repeat(200_000));
+  await open("#/keys?folder=/many/");
+  await sees("#detail tbody tr:first-child", /last.*195 KiB/);
   await open("#/keys?prefix=/many/&key=/many/k2050");
   await sees("#tree [aria-selected=true]", "k2050");
+  await page.waitForFunction(() => document.querySelector("#tree [aria-selected=true]").getBoundingClientRect().bottom < innerHeight);
   await server.deletePrefix("/jobs/");
   await open("#/keys?folder=/jobs/");
   await sees("#deleted-keys", "2 deleted keys");
@@ -154,14 +158,14 @@ scene("the button beside a bad edit undoes it, and keeps the later edits", {...W
   await sees("#notice", "as revision 21");
   assert.match(await server.get(KEY), /"replicas":9.*nginx:good/);
   await undoBeside("+ nginx:worse").click();
-  await sees("#plan", "would change nothing");
+  await sees("#plan", "There is nothing to write.");
   assert(await button("Undo").isHidden());
 });
 
-scene("a later edit withholds the undo of a plain value", {...WRITABLE, at: "#/keys?key=/jobs/report"}, async () => {
+scene("a later value of a plain key is spared", {...WRITABLE, at: "#/keys?key=/jobs/report"}, async () => {
   for (const value of ["weekly", "never"]) await server.put("/jobs/report", value);
   await page.locator("li", {hasText: "+ weekly"}).getByRole("button").click();
-  await sees("#plan", /withheld.*weekly -> never.*sternpost undo 14\.\.14 \/jobs\/report --force/);
+  await sees("#plan", /Spared.*weekly -> never.*sternpost undo 14\.\.14 \/jobs\/report --force/);
   assert(await button("Undo").isHidden());
   await picture("later-edits");
 });

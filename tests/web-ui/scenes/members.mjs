@@ -1,6 +1,7 @@
 // The overview of a cluster while its members fail.
+import assert from "node:assert/strict";
 import {freePort, startMembers, until} from "../servers.mjs";
-import {lacks, page, picture, scene, sees, server} from "../stage.mjs";
+import {call, lacks, page, picture, scene, sees, server} from "../stage.mjs";
 
 let members;
 
@@ -35,6 +36,8 @@ scene("health follows three members of which one, and then two, are stopped", {b
   await page.reload();
   await sees("#problems", /quorum lost.*beta is down.*gamma is down/);
   await sees("#space .figures", "used");
+  const {text} = await call({login: {name: "ann", password: "secret"}});
+  assert.match(JSON.parse(text).error, /may have lost its quorum/);
   await memberRow(/^alpha.*not serving/);
 
   beta.process.kill("SIGCONT");

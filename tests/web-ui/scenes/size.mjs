@@ -39,7 +39,7 @@ scene(`${KEYS.toLocaleString("en")} keys in one folder come 1,000 at a time`, {b
   await timed("a folder", async () => {
     await row("configmaps").click();
     await row(nameOf(0)).waitFor();
-    await sees("#detail", "first 1,000 names");
+    await sees("#detail", "first 20,000 names");
   });
   await timed("1,000 more names", async () => {
     await page.getByText("more…").click();

@@ -192,6 +192,7 @@ impl ChangeBatch {
         if self.count > 1 && self.entries.iter().all(|entry| entry.moment.revision == revision) {
             return Some(target.command_line(&format!(" {revision}..{revision}"), &flags));
         }
+        let target = self.own_folder(selection).map_or(target, UndoTarget::Prefix);
         Some(format!("sternpost history{}", target.arguments(" --since 1h", &flags)))
     }
 }
