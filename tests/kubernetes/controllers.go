@@ -238,8 +238,11 @@ func (s *scene) judge(p *part, m *mishap) {
 		}
 
 		differences++
-		isNamed := strings.Contains(m.said, "withheld  "+key+":") || strings.Contains(m.said, "not held  "+key+":")
-		p.holds(m.exit == 1 && isNamed, "%s differs, and the exit code is %d after\n%s", key, m.exit, m.said)
+		hasFailed := strings.Contains(m.said, "withheld  "+key+":") || strings.Contains(m.said, "not held  "+key+":")
+		// An encrypted dependent cannot be told from a stranger's object, so it only gets a warning and a command.
+		isOffered := strings.Contains(m.said, "warning: "+key+": it cannot be read") && strings.Contains(m.said, " "+key+" --endpoints ")
+		wroteNothing := strings.Contains(m.said, "nothing to undo")
+		p.holds(isOffered || (m.exit == 1 && (hasFailed || wroteNothing)), "%s differs, and the exit code is %d after\n%s", key, m.exit, m.said)
 	}
 	p.sees("%d differences; %d keys withheld, %d not held", differences, strings.Count(m.said, "\nwithheld  "), strings.Count(m.said, "\nnot held  "))
 }

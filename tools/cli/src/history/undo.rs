@@ -26,7 +26,7 @@ const HELP: &str = "`undo FIRST..LAST [KEY...]` reverses the changes that `histo
 --to WHEN restores the values of one moment instead.
 
 Only the fields of an edit go back. A Kubernetes object returns as it was before its deletion began.
-A namespace or a CRD returns with its objects, and an owner with its dependents; for KEY and --prefix, only within those.
+A namespace or a CRD returns with its objects, and an owner with its dependents. Without revisions, KEY and --prefix restore no other key.
 If a namespace is still being deleted, the command waits for the end. If a finalizer or a volume's data forbid that, it
 stops the deletion, prints the further steps, and exits with 1.
 Events, leases and the pods of a controller are left out, unless named. A key that has or had a lease needs --leased.

@@ -16,6 +16,8 @@ pub struct ChosenChanges {
     pub(super) keys: BTreeMap<Bytes, ChosenKey>,
     /// The deletions of Kubernetes objects among the changes. More may belong to them.
     pub(super) deletions: Vec<KeyDeletion>,
+    /// The user has said that these began after this revision, which counts where their start cannot be read.
+    pub(super) since: i64,
     /// What the selection has met, and passed over.
     pub(super) left_out: BTreeMap<Bytes, LeftOutReason>,
     /// The opaque objects whose last writes count as the start of their deletion, with a warning.
@@ -96,8 +98,8 @@ impl ChosenChanges {
             }
         }
 
-        let mut chosen =
-            ChosenChanges { lost: gaps::of_deletions(client, selection, since).await?, ..Default::default() };
+        let lost = gaps::of_deletions(client, selection, since).await?;
+        let mut chosen = ChosenChanges { since, lost, ..Default::default() };
         let mut namespaces_with_releases = BTreeSet::new();
         for (key, mut deletion) in last {
             match deletion.cleanup(selection) {

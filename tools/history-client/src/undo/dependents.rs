@@ -248,9 +248,11 @@ impl<'a> DependentSearch<'a> {
             ));
         }
 
-        let LastWrites { moments, are_likely } = deletion.last_writes(self.client, selection, self.floor).await?;
+        let has_mark = deletion.always_has_mark(selection);
+        let floor = if has_mark { self.floor } else { self.floor.max(changes.since) };
+        let LastWrites { moments, are_likely } = deletion.last_writes(self.client, selection, floor).await?;
         Ok(match moments.last().zip(moments.first()) {
-            _ if are_likely && (*force || deletion.always_has_mark(selection)) => DeletionStart::Guess(moments),
+            _ if are_likely && (*force || has_mark) => DeletionStart::Guess(moments),
             Some((first, last)) if !force => DeletionStart::Unknown(RevisionSet::span(first.revision, last.revision)),
             _ => DeletionStart::At(deletion.began),
         })
