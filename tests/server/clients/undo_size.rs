@@ -121,3 +121,17 @@ async fn a_plan_does_not_hold_all_plain_values() {
     let held_kib: usize = held.trim_end_matches("kB").trim().parse().unwrap();
     assert!(held_kib < 60 << 10, "{held_kib} KiB for 120 MB of values");
 }
+
+#[tokio::test]
+async fn many_keys_that_were_made_again_are_spared_like_a_few() {
+    let (server, mut client) = connected().await;
+    put_many(&mut client, 0..100, |_| "old".to_owned()).await;
+    let deleted = write(&mut client, &["/app/"]).await;
+    put_many(&mut client, 0..80, |nth| if nth < 10 { "old" } else { "theirs" }.to_owned()).await;
+
+    let counts = "restores 20, overwrites 0, deletes 0, spares 70\n";
+    check(&server, &format!("--deleted --since {} --force --dry-run", deleted - 1), 0, &[counts]);
+    check(&server, &format!("{deleted}..{deleted} --force --dry-run"), 0, &["restores 20, overwrites 70,"]);
+    check(&server, &format!("{deleted}..{deleted}"), 0, &[counts]);
+    assert_eq!(contents(&mut client).await.iter().filter(|(_, value)| value == b"theirs").count(), 70);
+}
