@@ -16,7 +16,6 @@ use tonic::{Request, Response, Status};
 
 use crate::blocking_read::{BlockingRead, BlockingReadPermit, ReadError};
 use crate::call::inline_reads::InlineReads;
-use crate::call::undo_log::UndoRevisions;
 use crate::config::ServiceConfig;
 
 /// The most chunks read ahead, across all replies. Any further chunk is read on demand.
@@ -32,7 +31,6 @@ pub struct Context {
     inline_reads: InlineReads,
     /// Limits the chunks that are read ahead.
     pub(super) ahead: Arc<Semaphore>,
-    pub(super) undo_revisions: UndoRevisions,
 }
 
 /// The outcome of a call.
@@ -49,7 +47,6 @@ impl Context {
             cluster: status.cluster,
             inline_reads: InlineReads::default(),
             ahead: Arc::new(Semaphore::new(READ_AHEAD_CHUNKS_MAX)),
-            undo_revisions: UndoRevisions::default(),
         })
     }
 

@@ -10,7 +10,7 @@ use futures_util::{Stream, stream};
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::kv_server::Kv;
 use rpc_wire::{convert, raw_reply, status};
-use storage::{Error, RangeEnd, Revision};
+use storage::{Error, OnBehalf, RangeEnd, Revision};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 use tracing::warn;
@@ -71,7 +71,10 @@ impl Kv for KvService {
             TxnCall::Write { txn, swap, undo } => (txn, swap, undo),
         };
 
-        let written = call.write_keys(txn, |keyspace, txn| keyspace.commit_txn(txn)).await?;
+        let is_marked = undo.is_some() && self.prepare_undo_mark().await;
+        let commit =
+            |keyspace: OnBehalf<'_>, txn| if is_marked { keyspace.commit_undo(txn) } else { keyspace.commit_txn(txn) };
+        let written = call.write_keys(txn, commit).await?;
         if let Some(swap) = swap
             && !written.succeeded()
         {
@@ -81,7 +84,6 @@ impl Kv for KvService {
         let reply = written.reply(convert::txn_reply).await?;
         if let Some(undo) = undo {
             undo.log(reply.get_ref());
-            self.context.undo_revisions.record(reply.get_ref());
         }
         Ok(reply)
     }
@@ -109,6 +111,12 @@ impl KvService {
     /// The service over a keyspace.
     pub fn new(context: Arc<Context>) -> KvService {
         KvService { context, sweep_waits: Arc::new(Semaphore::new(SWEEP_WAITS_MAX)) }
+    }
+
+    /// False if the store cannot mark an undo now. Its write then counts as anybody's, which only withholds more.
+    async fn prepare_undo_mark(&self) -> bool {
+        let prepared = self.context.read_blocking(|context, _| Ok(context.keyspace.server().prepare_undo_mark()));
+        prepared.await.unwrap_or(false)
     }
 
     /// Waits until the sweep has reached a compacted revision. On a full disk it returns early, and the revision is

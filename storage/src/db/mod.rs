@@ -95,6 +95,7 @@ use schema::row_count::RowCount;
 pub(crate) use schema::rule_progress::{RuleProgress, RuleSchedule};
 pub(crate) use schema::tables::TableId;
 use schema::transaction::{DbTxn, RowObserver};
+pub(crate) use schema::undo_marks::UndoMarks;
 use schema::value_files::UsedValueFiles;
 pub(crate) use usage::{COMMIT_BYTES, copy_bytes, worst_memtable_bytes};
 pub(crate) use write::encoded_value::CompressedValues;
@@ -417,7 +418,6 @@ impl DbReader {
         self.meta.moved_upto
     }
 
-    #[cfg(test)]
     pub(crate) fn has_feature(&self, feature: Feature) -> bool {
         self.meta.features.has(feature)
     }

@@ -77,6 +77,8 @@ pub(crate) struct Published {
     pub(crate) lists: RunningLists,
     /// A setting for compression that is not in the database file yet.
     pub(crate) compression_asked: Option<bool>,
+    /// True while an undo waits for the feature that its mark needs.
+    pub(crate) undo_marks_asked: bool,
     /// The earlier readers of the database file, which views may still be using.
     earlier_readers: Vec<Weak<DbReader>>,
 }
@@ -469,6 +471,7 @@ impl Published {
             retention: Retention::new(&sources.db, state),
             lists: RunningLists::default(),
             compression_asked: None,
+            undo_marks_asked: false,
             earlier_readers: Vec::new(),
             sources,
             range_counts: RangeCountCache::default(),

@@ -68,6 +68,7 @@ impl MemtableData {
             marks: self.marks_where(|revision| revision <= cut.applied.revision),
             forgotten: self.forgotten.iter().take(cut.forgotten).cloned().collect(),
             erased: self.erased.min(cut.applied.compacted),
+            undos: self.undos.iter().copied().filter(|revision| *revision <= cut.applied.revision).collect(),
             ..MemtableData::default()
         };
 
@@ -95,6 +96,7 @@ impl MemtableData {
             marks: self.marks_where(|revision| revision > cut.applied.revision),
             forgotten: self.forgotten.iter().skip(cut.forgotten).cloned().collect(),
             erased: self.erased,
+            undos: self.undos.iter().copied().filter(|revision| *revision > cut.applied.revision).collect(),
             cuts: later.map(shift).collect(),
             ..MemtableData::default()
         };

@@ -90,6 +90,8 @@ pub(crate) struct MemtableData {
     pub(crate) forgotten: Vec<HistoryGap>,
     /// The revision below which a `Forget` of all keys has ended the kept history; 0 if none has.
     pub(crate) erased: Revision,
+    /// The revisions that undos have written, in ascending order.
+    pub(crate) undos: Vec<Revision>,
     /// The WAL position and the revisions when the memtable was frozen. After its flush, a replay begins there.
     pub(crate) applied: Applied,
     /// The memory that the memtable takes, in bytes. This is what *weight* means below, for a change too.

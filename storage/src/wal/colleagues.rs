@@ -32,6 +32,8 @@ pub struct LogVersion(pub u32);
 impl LogVersion {
     /// Brings the feature `version-rule` of the database file, which a snapshot transfer passes on.
     pub(crate) const VERSION_RULE: LogVersion = LogVersion(2);
+    /// Brings the command `Undo`, and the feature `undo-marks`.
+    pub(crate) const UNDO_MARKS: LogVersion = LogVersion(2);
     /// The newest version that this release knows.
     pub const NEWEST: LogVersion = LogVersion(2);
 }

@@ -35,5 +35,6 @@ mod starts;
 mod status;
 mod stopped;
 mod top;
+mod undo_marks;
 mod upgrade;
 mod value_files;

@@ -172,13 +172,15 @@ impl HistoryService {
             let read = service.read(|view, permit| {
                 let evicted = view.gaps(&keys.range).filter(|gap| gap.is_evicted());
                 let lacks_busy_below = evicted.map(|gap| gap.begins.0).max().unwrap_or(0);
-                let chunk = walk.next(view, &keys, permit)?.map(|changes| pb::Changes { changes, lacks_busy_below });
+                let mut changes = walk.next(view, &keys, permit)?;
+                let is_by_undo = view.undo_test()?;
+                for change in changes.iter_mut().flatten() {
+                    change.is_by_undo = change.moment.is_some_and(|at| is_by_undo(Revision(at.revision)));
+                }
+                let chunk = changes.map(|changes| pb::Changes { changes, lacks_busy_below });
                 Ok((chunk, keys, walk))
             });
-            let (mut chunk, keys, walk) = read.await?;
-            for change in chunk.iter_mut().flat_map(|chunk| &mut chunk.changes) {
-                change.is_by_undo = change.moment.is_some_and(|at| service.0.undo_revisions.contains(at.revision));
-            }
+            let (chunk, keys, walk) = read.await?;
             Ok(chunk.map(|chunk| (chunk, (service, keys, walk))))
         });
         Ok(message_stream::reply(call.stream(range, chunks).await.boxed()))

@@ -22,7 +22,7 @@ use crate::db::write::commit_size::commit_bytes;
 use crate::db::write::flush;
 use crate::db::write::flush::Garbage;
 use crate::db::write::flush_size::worst_flush_bytes;
-use crate::db::{Database, Db, Feature, Features, KeptHistory, open};
+use crate::db::{Database, Db, Feature, Features, KeptHistory, UndoMarks, open};
 use crate::fs::FileSystem;
 use crate::memtable::MemtableData;
 use crate::memtable::rows::Applied;
@@ -41,6 +41,7 @@ pub(crate) struct Builder {
     space: RowCount,
     /// The kept history of the new database file.
     pub(crate) kept: Option<KeptHistory>,
+    pub(crate) undo_marks: UndoMarks,
     /// The features of the original. `finish` corrects those that depend on what was copied.
     pub(crate) features: Features,
     /// The setting of the original. `finish` counts the encoded values anew.
@@ -70,6 +71,7 @@ impl Builder {
             meta: Meta::NEW,
             space: RowCount::default(),
             kept: None,
+            undo_marks: UndoMarks::default(),
             features: Features::NONE,
             compression: Compression::UNUSED,
             table: TableId::Index,
@@ -149,6 +151,7 @@ impl Builder {
                 Rows::open(txn, id, &meta.sums)?;
             }
             self.kept.iter().try_for_each(|kept| kept.write(txn.redb))?;
+            self.undo_marks.write(txn.redb)?;
             self.space.write(txn.redb, &meta.sums)?;
             meta.write(txn.redb)
         })?;

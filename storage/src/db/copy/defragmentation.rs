@@ -160,6 +160,7 @@ impl Defragmentation {
                 reader.each_row(table, |key, row| self.builder.append(table, key, row))?;
             }
             self.builder.kept.clone_from(&reader.kept);
+            self.builder.undo_marks = reader.undo_marks()?;
             self.builder.features = reader.meta.features;
             self.builder.compression = reader.meta.compression;
             Ok(reader)

@@ -6,6 +6,7 @@
 //! first chunk  254 · format u32 · names of the features, as in `schema/features.rs`        (only with format 7)
 //! chunk        table u8 · per row: key length u64 · key · row length u64 · row
 //! rule chunk   253 · the row of `schema/rule_progress.rs`                                  (only with `version-rule`)
+//! undo chunk   252 · the row of `schema/undo_marks.rs`                                     (only with `undo-marks`)
 //! last chunk   255 · format u32 · applied · cursor · per table: rows u64 · sum of checksums u64 · kept history, if any
 //! ```
 //!
@@ -21,7 +22,7 @@ use super::inlining::Inlining;
 use crate::db::schema::features::{NAMED_FORMAT, StoredFormat};
 use crate::db::schema::meta::{Meta, push_applied, read_applied};
 use crate::db::schema::tables::TableId;
-use crate::db::{DbReader, Feature, KeptHistory, RuleProgress};
+use crate::db::{DbReader, Feature, KeptHistory, RuleProgress, UndoMarks};
 use crate::fs::FileSystem;
 use crate::model::error::Error;
 use crate::model::fields::Fields;
@@ -30,6 +31,7 @@ use crate::model::types::{Position, Revision, RevisionPair};
 const CHUNK_BYTES: usize = 1 << 20;
 /// The receiver only appends, so a larger cache would cost time and save no read.
 const RECEIVER_CACHE_BYTES: usize = 64 << 20;
+const UNDO_MARKS: u8 = 252;
 const RULE: u8 = 253;
 const FEATURES: u8 = 254;
 const LAST: u8 = 255;
@@ -44,7 +46,7 @@ pub struct StatePieces {
     meta: Meta,
     inlining: Inlining,
     /// The chunks that precede the rows, and are not sent yet.
-    first: VecDeque<Vec<u8>>,
+    first: VecDeque<Result<Vec<u8>, Error>>,
     /// The number of the table, and the key at which the last chunk stopped; `None` after the end.
     next: Option<(usize, Vec<u8>)>,
 }
@@ -55,13 +57,20 @@ impl StatePieces {
         let features = reader.meta.features.with(Feature::KeptIndex, false);
         let meta = inlining.meta_of_copy(Meta { features, ..reader.meta });
         let next = Some((0, Vec::new()));
-        let mut first = VecDeque::from_iter(first_chunk(&meta));
+        let mut first = VecDeque::from_iter(first_chunk(&meta).map(Ok));
         if features.has(Feature::VersionRule)
             && let Some(progress) = reader.kept().and_then(|kept| kept.rule)
         {
             let mut chunk = vec![RULE];
             progress.encode(&mut chunk);
-            first.push_back(chunk);
+            first.push_back(Ok(chunk));
+        }
+        if features.has(Feature::UndoMarks) {
+            first.push_back(reader.undo_marks().map(|marks| {
+                let mut chunk = vec![UNDO_MARKS];
+                marks.encode(&mut chunk);
+                chunk
+            }));
         }
         StatePieces { reader, meta, inlining, first, next }
     }
@@ -93,7 +102,7 @@ impl Iterator for StatePieces {
 
     fn next(&mut self) -> Option<Self::Item> {
         if let Some(chunk) = self.first.pop_front() {
-            return Some(Ok(chunk));
+            return Some(chunk);
         }
         let (number, behind) = self.next.take()?;
         let Some(table) = self.reader.meta.sums.tables().nth(number) else {
@@ -153,6 +162,10 @@ pub(crate) fn receive(
         if kind == FEATURES {
             let format = StoredFormat::with_names(fields.u32()?, &mut fields)?;
             builder.take_features(format.features(&format!("receiving {LOCATION}"))?);
+            continue;
+        }
+        if kind == UNDO_MARKS {
+            builder.undo_marks = UndoMarks::decode(&mut fields)?;
             continue;
         }
         if kind == RULE {

@@ -56,6 +56,8 @@ pub(crate) enum Feature {
     /// Kept history from which a server's rule has removed versions or values. A release without it would take a
     /// dropped key for one that never existed, and a row without its value for corruption.
     VersionRule,
+    /// Commands in the WAL that are marked as an undo's. A release without them would take them for corruption.
+    UndoMarks,
     /// Stands for any feature without a format number.
     #[cfg(test)]
     Trial,
@@ -71,6 +73,7 @@ impl Feature {
         Feature::KeptIndex,
         Feature::PendingRaise,
         Feature::VersionRule,
+        Feature::UndoMarks,
         #[cfg(test)]
         Feature::Trial,
     ];
@@ -86,6 +89,7 @@ impl Feature {
             Feature::KeptIndex => "kept-index",
             Feature::PendingRaise => "pending-raise",
             Feature::VersionRule => "version-rule",
+            Feature::UndoMarks => "undo-marks",
             #[cfg(test)]
             Feature::Trial => "trial",
         }
@@ -101,7 +105,8 @@ impl Feature {
             | Feature::MemberValueFiles
             | Feature::KeptIndex
             | Feature::PendingRaise
-            | Feature::VersionRule => NAMED_FORMAT,
+            | Feature::VersionRule
+            | Feature::UndoMarks => NAMED_FORMAT,
             #[cfg(test)]
             Feature::Trial => NAMED_FORMAT,
         }

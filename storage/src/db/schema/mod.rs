@@ -35,4 +35,5 @@ pub(super) mod small_tables;
 pub(super) mod sorted_edits;
 pub(super) mod tables;
 pub(super) mod transaction;
+pub(crate) mod undo_marks;
 pub(super) mod value_files;

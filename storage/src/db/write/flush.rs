@@ -30,7 +30,7 @@ use crate::db::schema::small_tables;
 use crate::db::schema::sorted_edits::{Edit, is_batch};
 use crate::db::schema::tables::TableId;
 use crate::db::schema::transaction::{DbTxn, Rows};
-use crate::db::{Feature, FlushReport, KeptHistory, Totals};
+use crate::db::{Feature, FlushReport, KeptHistory, Totals, UndoMarks};
 use crate::memtable::MemtableData;
 use crate::memtable::rows::{RAISE_WRITER, RAISED};
 use crate::model::change::Change;
@@ -94,6 +94,8 @@ pub(crate) fn write(
 
     failpoint!(FlushSmall, Err);
     small_tables::write(txn, &mut meta.sums, memtable, kept.map(|kept| kept.oldest_retained))?;
+
+    UndoMarks::append(txn.redb, &mut meta, &memtable.undos)?;
 
     failpoint!(FlushMeta, Err);
     meta.write(txn.redb)?;

@@ -82,10 +82,10 @@ struct RowReader<'a> {
 
 impl RowReader<'_> {
     fn command(&mut self, queued: &Queued) -> Result<(), Error> {
-        if let Command::OnBehalf(caller, action) = &queued.command
+        if let Some(caller) = queued.command.caller()
             && self.state.access.is_enabled()
         {
-            for lease in permissions::leases(action) {
+            for lease in permissions::leases(queued.command.action()) {
                 // `apply` gives the verdict.
                 let _ = permissions::lease_writable(&self.state.access, self.sources, caller, lease)?;
             }

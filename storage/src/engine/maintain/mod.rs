@@ -153,7 +153,10 @@ impl Maintenance<'_> {
             Next::Retention => oldest_retained::follow(self.shared)?,
             // The update below does that.
             Next::Measure => {}
-            Next::Compression => compression::store_setting(self.shared)?,
+            Next::Settings => {
+                compression::store_setting(self.shared)?;
+                announce_undo_marks(self.shared)?;
+            }
             Next::OldMarks => self.step_in_place(|thread| thread.old_marks.step(thread.shared))?,
             Next::Recode => self.step_in_place(|thread| thread.backlog.step(thread.shared))?,
             Next::Relocate(segment) => self.step_in_place(|thread| thread.relocate.step(thread.shared, segment))?,
@@ -239,7 +242,7 @@ impl Maintenance<'_> {
             defragmentation: self.defragmentation.is_running(),
             scrub: !self.shared.requests.scrubs.is_empty(),
             policy: head.retention.policy_waits() || head.retention.rows_are_due(),
-            compression: head.compression_asked.is_some(),
+            settings: head.compression_asked.is_some() || head.undo_marks_asked,
             measurement: head.disk.waits().measurements_done < head.disk.waits().measurements_asked,
             sweep: if head.retention.sweep_is_due() { Some(head.retention.droppable()) } else { None },
             oldest_retained: head.retention_is_due(self.shared.clock.monotonic()),
@@ -404,6 +407,17 @@ fn sweep(shared: &Shared, droppable: Revision, within: &RangeInclusive<usize>, r
     *rows = next_rows(*rows, within, shared.published().sources.frozen.is_some());
     rest_after_step(shared, begun);
     Ok(())
+}
+
+/// Stores the feature that the mark of an undo needs, if one waits for it. Errors: `NoSpace`, `Io`, `Corrupt`.
+fn announce_undo_marks(shared: &Shared) -> Result<(), Error> {
+    if !shared.published().undo_marks_asked {
+        return Ok(());
+    }
+    let db = shared.db();
+    db.reserve_sweep(1)?;
+    db.announce_undo_marks()?;
+    publish(shared, |head| head.undo_marks_asked = false)
 }
 
 /// Pauses after a step that began at `begun`, to leave disk and processor to the clients. There is no pause while a

@@ -181,6 +181,15 @@ impl HistoryView {
         self.erasure
     }
 
+    /// The test whether a server's undo has written a revision. A server remembers some thousands of undos.
+    pub fn undo_test(&self) -> Result<impl Fn(Revision) -> bool, Error> {
+        let flushed = self.keyspace.while_open(|| self.sources.db.undo_marks())?;
+        Ok(move |revision| {
+            flushed.contains(revision)
+                || self.sources.memtables().any(|memtable| memtable.read().undos.binary_search(&revision).is_ok())
+        })
+    }
+
     /// The gaps that meet a range.
     pub fn gaps(&self, range: &KeyRange) -> impl Iterator<Item = &HistoryGap> {
         let meets = |other: &KeyRange| range.contains(other.start.bytes()) || other.contains(range.start.bytes());

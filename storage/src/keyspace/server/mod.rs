@@ -18,3 +18,4 @@ pub(crate) mod member_checks;
 pub(crate) mod on_behalf;
 mod server_handle;
 pub(crate) mod space_use;
+mod undo_marks;

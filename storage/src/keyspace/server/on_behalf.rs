@@ -30,6 +30,7 @@ use crate::mvcc::apply::{Reply, permissions};
 pub struct OnBehalf<'a> {
     keyspace: &'a Keyspace,
     caller: Caller,
+    is_undo: bool,
 }
 
 impl<'a> ServerHandle<'a> {
@@ -46,7 +47,7 @@ impl<'a> ServerHandle<'a> {
 
     /// Begins a write for a caller. The write is denied even if the permission is revoked while it is queued.
     pub fn on_behalf_of(self, caller: Caller) -> OnBehalf<'a> {
-        OnBehalf { keyspace: self.0, caller }
+        OnBehalf { keyspace: self.0, caller, is_undo: false }
     }
 }
 
@@ -67,6 +68,11 @@ impl OnBehalf<'_> {
             Ok(()) => self.commit(Command::Txn(txn, None), pick_txn),
             Err(error) => Pending::new(std::future::ready(Err(error))),
         }
+    }
+
+    /// Like `commit_txn`, and remembers the revision as an undo's. Ask `ServerHandle::prepare_undo_mark` first.
+    pub fn commit_undo(self, txn: Txn) -> Pending<Judged<Committed<TxnReply>>> {
+        OnBehalf { is_undo: true, ..self }.commit_txn(txn)
     }
 
     /// Changes users and roles. Needs the role `root`. Replies with the store's revision.
@@ -180,12 +186,12 @@ impl OnBehalf<'_> {
         }
 
         let keyspace = self.keyspace.unowned();
-        let caller = self.caller;
+        let OnBehalf { caller, is_undo, .. } = self;
         Pending::new(async move {
             // The permission may just have been granted through another member. Catch up, and check again.
             keyspace.replica().caught_up().await?;
             match permissions::without_leases(&keyspace.server().access(), &caller, &command) {
-                Ok(()) => keyspace.server().on_behalf_of(caller).queue(command, pick).await,
+                Ok(()) => OnBehalf { keyspace: &keyspace, caller, is_undo }.queue(command, pick).await,
                 Err(refusal) => Ok(Err(refusal)),
             }
         })
@@ -193,7 +199,9 @@ impl OnBehalf<'_> {
 
     /// Queues a command with its caller, for the check in `apply`.
     fn queue<T: Send + 'static>(self, command: Command, pick: fn(Reply) -> Option<T>) -> Pending<Judged<Committed<T>>> {
-        let queued = self.keyspace.submit(QueueSlot::IfFree, Command::OnBehalf(self.caller, Box::new(command)));
+        let command = Command::OnBehalf(self.caller, Box::new(command));
+        let command = if self.is_undo { Command::Undo(Box::new(command)) } else { command };
+        let queued = self.keyspace.submit(QueueSlot::IfFree, command);
         Pending::new(async move {
             match queued?.await {
                 Ok(Settled { outcome: Ok(Reply::Refused(refusal)), .. }) => Ok(Err(refusal)),

@@ -75,6 +75,8 @@ pub(crate) enum Command {
     /// A command that RBAC must authorize for this caller. The record contains the caller, the command's kind and the
     /// command.
     OnBehalf(Caller, Box<Command>),
+    /// A command whose revision is remembered as an undo's. The record contains the command's kind and the command.
+    Undo(Box<Command>),
 }
 
 /// The numbers of the record kinds in the WAL. A number is never reused for another kind.
@@ -95,6 +97,7 @@ mod kind {
     pub(super) const FORGET: u8 = 14;
     pub(super) const RAISE: u8 = 15;
     pub(super) const BUMP: u8 = 16;
+    pub(super) const UNDO: u8 = 17;
 }
 
 // What tells the commands of the kind `LEASE_EXPIRE` apart. The table at the top of this file explains them.
@@ -109,13 +112,21 @@ const OP_PUT: u32 = 1;
 const OP_TXN: u32 = 3;
 
 impl Command {
-    /// The command without its caller.
+    /// The command without its caller and its mark.
     pub(crate) fn action(&self) -> &Command {
-        if let Command::OnBehalf(_, action) = self { action } else { self }
+        if let Command::OnBehalf(_, inner) | Command::Undo(inner) = self { inner.action() } else { self }
     }
 
     pub(crate) fn action_mut(&mut self) -> &mut Command {
-        if let Command::OnBehalf(_, action) = self { action } else { self }
+        if let Command::OnBehalf(_, inner) | Command::Undo(inner) = self { inner.action_mut() } else { self }
+    }
+
+    pub(crate) fn caller(&self) -> Option<&Caller> {
+        match self {
+            Command::OnBehalf(caller, _) => Some(caller),
+            Command::Undo(inner) => inner.caller(),
+            _ => None,
+        }
     }
 
     /// The number that names its kind in the WAL.
@@ -141,6 +152,7 @@ impl Command {
             Command::OutOfSpace(..) => kind::OUT_OF_SPACE,
             Command::ChangeAccess(_) => kind::CHANGE_ACCESS,
             Command::OnBehalf(..) => kind::ON_BEHALF,
+            Command::Undo(_) => kind::UNDO,
         }
     }
 
@@ -197,6 +209,10 @@ impl Command {
                 encode(&(caller, action.kind()), out);
                 action.write_reporting(out, values);
             }
+            Command::Undo(inner) => {
+                encode(&inner.kind(), out);
+                inner.write_reporting(out, values);
+            }
         }
     }
 
@@ -223,10 +239,16 @@ impl Command {
             }
             kind::CHANGE_ACCESS => Command::ChangeAccess(from_bytes(kind, payload)?),
             kind::ON_BEHALF => match from_front(kind, payload)? {
-                ((_, kind::ON_BEHALF), _) => return Err(Error::corrupt("log", "a record has two callers")),
+                ((_, kind::ON_BEHALF | kind::UNDO), _) => {
+                    return Err(Error::corrupt("log", "a record has two callers"));
+                }
                 ((caller, kind), used) => {
                     Command::OnBehalf(caller, Box::new(Command::decode(kind, &payload.slice(used..))?))
                 }
+            },
+            kind::UNDO => match from_front(kind, payload)? {
+                (kind::UNDO, _) => return Err(Error::corrupt("log", "a record has two marks")),
+                (kind, used) => Command::Undo(Box::new(Command::decode(kind, &payload.slice(used..))?)),
             },
             _ => return Err(Error::corrupt("log", format!("record kind {kind} is unknown to this version"))),
         })
@@ -427,6 +449,7 @@ mod tests {
             Command::Forget(KeyRange::all(), 7),
             Command::Raise { compacted: -1, to: 1 << 40 },
             Command::Bump(1 << 40),
+            Command::Undo(Box::new(Command::OnBehalf(Caller::Named("ann".into()), Box::new(txn(Vec::new()))))),
         ] {
             let mut written = Vec::new();
             command.write(&mut written, usize::MAX);
@@ -434,7 +457,7 @@ mod tests {
             assert_eq!(Command::decode(command.kind(), &written.into()).unwrap(), command);
             kinds.push(command.kind());
         }
-        assert_eq!(kinds, (1..=16).collect::<Vec<u8>>());
+        assert_eq!(kinds, (1..=17).collect::<Vec<u8>>());
     }
 
     #[test]

@@ -242,6 +242,14 @@ impl State {
                 Ok(()) => self.command(sources, action, branches_are_valid, lease_events, reads),
                 Err(refusal) => Ok(Reply::Refused(refusal)),
             },
+            Command::Undo(inner) => {
+                let before = self.applied.revision;
+                let outcome = self.command(sources, inner, branches_are_valid, lease_events, reads);
+                if self.applied.revision > before {
+                    sources.active.write().undos.push(self.applied.revision);
+                }
+                outcome
+            }
             Command::ChangeAccess(change) => Ok(self.change_access(sources, change)),
             Command::Put(put) => self.put(sources, put, reads),
             Command::DeleteRange(delete) => self.delete_range(sources, delete, reads),

@@ -129,8 +129,8 @@ impl FrameReplay<'_> {
         if self.state.check_alarms(command).is_err() {
             return Ok(true);
         }
-        let Command::OnBehalf(caller, action) = command else { return Ok(false) };
-        Ok(permissions::verdict(&self.state.access, self.sources, caller, action)?.is_err())
+        let Some(caller) = command.caller() else { return Ok(false) };
+        Ok(permissions::verdict(&self.state.access, self.sources, caller, command.action())?.is_err())
     }
 
     /// Adds the branches of a transaction and of those nested in it. Returns the hollow version that prevents this.

@@ -89,8 +89,8 @@
 //! marks       milliseconds u64      → revision i64
 //! access      a kind · a name       → see `access_rows.rs`
 //! meta        a name                → see `meta.rs`, `features.rs`, `compression.rs`, `kept_history.rs`,
-//!                                     `kept_index.rs`, `row_count.rs`, `rule_progress.rs`, `value_files.rs` and
-//!                                     `kept_size/rows.rs`
+//!                                     `kept_index.rs`, `row_count.rs`, `rule_progress.rs`, `undo_marks.rs`,
+//!                                     `value_files.rs` and `kept_size/rows.rs`
 //! ```
 
 use crate::memtable::rows::ValueLocation;

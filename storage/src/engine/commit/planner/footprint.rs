@@ -52,7 +52,8 @@ impl Footprint {
             | Command::SetAlarm(..)
             | Command::OutOfSpace(..)
             | Command::ChangeAccess(_)
-            | Command::OnBehalf(..) => {}
+            | Command::OnBehalf(..)
+            | Command::Undo(_) => {}
         }
         footprint
     }
