@@ -499,3 +499,18 @@ fn the_kept_history_of_a_cluster_is_read_from_either_form() {
         );
     }
 }
+
+/// `colour` was put, deleted and restored by an undo, and after a flush it was changed and put back by another. So the
+/// first mark is in the row `undos`, and the second in the WAL alone.
+#[test]
+fn the_marks_of_undos_are_read_from_the_database_file_and_the_wal() {
+    let scratch = TempDir::new().unwrap();
+    let dir = scratch.path().join("data");
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/file7_undo_marks"), &dir);
+    let keyspace = open(&dir);
+    keyspace.verify().unwrap();
+
+    let view = keyspace.history();
+    let is_undo = view.undo_test().unwrap();
+    assert_eq!((1..=7).filter(|revision| is_undo(Revision(*revision))).collect::<Vec<_>>(), [4, 6]);
+}
