@@ -21,7 +21,7 @@ const NAMESPACE: u32 = 3;
 /// What a stored value says about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoredValue {
-    /// A Kubernetes object in protobuf, JSON or CBOR, also compressed.
+    /// A Kubernetes object in protobuf, JSON, YAML or CBOR, also compressed.
     Object(ObjectIdentity),
     /// An apiserver's envelope that does not name its kind, as under encryption.
     Opaque,
@@ -61,6 +61,8 @@ impl ObjectIdentity {
             ciborium::from_reader::<ObjectHead, _>(item).ok()?.identity()?
         } else if content.trim_ascii_start().starts_with(b"{") && memmem::find(content, b"\"apiVersion\"").is_some() {
             serde_json::from_slice::<ObjectHead>(content).ok()?.identity()?
+        } else if memmem::find(content, b"\nmetadata:\n").is_some() {
+            ObjectIdentity::of_yaml(str::from_utf8(content).ok()?)?
         } else {
             return None;
         };
@@ -78,6 +80,15 @@ impl ObjectIdentity {
         Some(ObjectIdentity { api_version, kind, namespace, name })
     }
 
+    /// Reads the block style that an apiserver stores with `--storage-media-type=application/yaml`.
+    fn of_yaml(text: &str) -> Option<ObjectIdentity> {
+        let metadata =
+            text.split_once("\nmetadata:\n")?.1.lines().take_while(|line| line.is_empty() || line.starts_with(' '));
+        let [namespace, name] = ["  namespace: ", "  name: "].map(|start| yaml_scalar(metadata.clone(), start));
+        let [api_version, kind] = ["apiVersion: ", "kind: "].map(|start| yaml_scalar(text.lines(), start));
+        Some(ObjectIdentity { api_version, kind, namespace, name })
+    }
+
     /// The API group; empty for the core group.
     pub fn group(&self) -> &str {
         self.api_version.rsplit_once('/').map_or("", |(group, _)| group)
@@ -87,6 +98,11 @@ impl ObjectIdentity {
     pub fn is_secret(&self) -> bool {
         self.kind == "Secret" && self.group().is_empty()
     }
+}
+
+/// The rest of the first line with this start, without its quotes; empty if there is none.
+fn yaml_scalar<'a>(mut lines: impl Iterator<Item = &'a str>, start: &str) -> String {
+    lines.find_map(|line| line.strip_prefix(start)).unwrap_or_default().trim_matches(['"', '\'']).to_owned()
 }
 
 /// The members of an object in JSON or CBOR that name it.

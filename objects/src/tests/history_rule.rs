@@ -47,7 +47,7 @@ fn framed(content: &[u8], is_deflated: bool) -> Vec<u8> {
     [head, checksum.to_le_bytes().to_vec(), body].concat()
 }
 
-/// The object in protobuf, JSON and CBOR, each plain and in both kinds of frame.
+/// The object in protobuf, JSON, YAML and CBOR, each plain and in both kinds of frame.
 fn encodings(ObjectIdentity { api_version, kind, namespace, name }: &ObjectIdentity) -> Vec<Vec<u8>> {
     let type_meta = [bytes_field(1, api_version.as_bytes()), bytes_field(2, kind.as_bytes())].concat();
     let metadata = [bytes_field(1, name.as_bytes()), bytes_field(3, namespace.as_bytes())].concat();
@@ -63,7 +63,12 @@ fn encodings(ObjectIdentity { api_version, kind, namespace, name }: &ObjectIdent
     let mut cbor = b"\xd9\xd9\xf7".to_vec();
     ciborium::into_writer(&Cbor::Map(members.map(|(name, value)| (bytes(name), value)).into()), &mut cbor).unwrap();
 
-    let plain = [protobuf, json.to_string().into_bytes(), cbor];
+    let yaml = format!(
+        "apiVersion: {api_version}\ndata:\n  kind: Other\n  name: other\nkind: {kind}\nmetadata:\n  labels:\n    name: other\n  \
+         name: \"{name}\"\n  namespace: {namespace}\nspec:\n  name: other\n"
+    );
+
+    let plain = [protobuf, json.to_string().into_bytes(), yaml.into_bytes(), cbor];
     plain.into_iter().flat_map(|plain| [framed(&plain, false), framed(&plain, true), plain]).collect()
 }
 

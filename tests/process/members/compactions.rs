@@ -347,3 +347,18 @@ async fn json_has_the_values_of_secrets_only_on_request() {
         assert!(server.run(&format!("{command} -o json --show-secrets")).unwrap().contains(PASSWORD), "{command}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_undo_deletes_no_plain_key_whose_earlier_life_is_not_kept() {
+    let server = Server::start(&[]).await;
+    let mut client = connect(&server).await;
+    let deleted = put(&mut client, "/app/conf", "good").await + 1;
+    client.delete("/app/conf", None).await.unwrap();
+    let created = put(&mut client, "/app/conf", "bad").await;
+    put(&mut client, "compact_rev_key", &(created + 1).to_string()).await;
+    client.compact(created + 1, None).await.unwrap();
+
+    let complaint = server.run(&format!("undo {deleted}..{created} --prefix /app/ --yes")).unwrap_err();
+    assert!(complaint.contains("/app/conf"), "{complaint}");
+    assert_eq!(client.get("/app/conf", None).await.unwrap().kvs()[0].value(), b"bad");
+}

@@ -13,10 +13,10 @@ upgrade_members() {
     local name
     for name in "$@"; do
         connect "https://${ADDRESS[$name]}:2379"
-        stop $name
-        block upgrade FLAGS="$(flags $name)" 2>>$name.log
-        echo $! >$name.pid
-        runs new $name
+        stop "$name"
+        block upgrade FLAGS="$(flags "$name")" 2>>"$name.log"
+        echo $! >"$name.pid"
+        runs new "$name"
         writer_goes_on
     done
     check_writes

@@ -71,7 +71,7 @@ impl Overview {
         } else {
             (space.used_bytes, space.history_bytes + space.compacted_bytes)
         };
-        let erasure = self.context.keyspace.history().erasure();
+        let erasure = self.context.keyspace.maintenance().history_erasure();
         let other_bytes = used_bytes.saturating_sub(history_bytes);
         pb::OverviewSpace {
             used_bytes,

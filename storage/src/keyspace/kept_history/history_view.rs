@@ -12,7 +12,7 @@ use crate::keyspace::Keyspace;
 use crate::keyspace::handles::ServerHandle;
 use crate::keyspace::kept_history::unswept::{KeyFate, RuleInView};
 use crate::model::error::Error;
-use crate::model::history::{HistoryErasure, HistoryGap, OldestRetained};
+use crate::model::history::{HistoryGap, OldestRetained};
 use crate::model::permit::ReadPermit;
 use crate::model::reply::KeyValue;
 use crate::model::request::{At, KeyRange};
@@ -37,7 +37,6 @@ pub struct HistoryView {
     /// `None` in a library, and until a server's rule applies.
     rule: Option<RuleInView>,
     selective_below: Revision,
-    erasure: Option<HistoryErasure>,
     oldest_retained_if_quiet: Revision,
     current: Revision,
     bytes_max: u64,
@@ -119,7 +118,6 @@ impl ServerHandle<'_> {
             retained,
             rule,
             selective_below,
-            erasure: head.retention.erasure(),
             current: head.revision,
             time: head.time,
             last_time: Mutex::new(None),
@@ -174,11 +172,6 @@ impl HistoryView {
     /// existed there although a read does not find it.
     pub fn selective_below(&self) -> Revision {
         self.selective_below
-    }
-
-    /// The last compaction of a server that was not routine, and has dropped kept history.
-    pub fn erasure(&self) -> Option<HistoryErasure> {
-        self.erasure
     }
 
     /// The test whether a server's undo has written a revision. A server remembers some thousands of undos.

@@ -8,7 +8,7 @@ use crate::keyspace::Keyspace;
 use crate::keyspace::handles::MaintenanceHandle;
 use crate::memtable::replaced::VersionSpace;
 use crate::model::error::Error;
-use crate::model::history::HistoryLoss;
+use crate::model::history::{HistoryErasure, HistoryLoss};
 use crate::model::types::{Revision, RevisionPair};
 
 /// The space that refused puts lack, in bytes.
@@ -61,6 +61,11 @@ impl MaintenanceHandle<'_> {
         space.history_bytes = head.retention.kept_bytes().total();
         space.writes_wait = head.disk.puts_lack_space();
         space
+    }
+
+    /// The last compaction of a server that was not routine, and has dropped kept history.
+    pub fn history_erasure(self) -> Option<HistoryErasure> {
+        self.0.inner.shared.published().retention.erasure()
     }
 
     /// Divides the bytes in use by kind. It uses running sums, and touches no file.

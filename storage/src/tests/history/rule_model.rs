@@ -295,12 +295,12 @@ fn the_feature_lasts_as_long_as_history_that_the_rule_has_changed() {
 
     replace(&keyspace, "secret", "s");
     settle(&keyspace);
-    assert!(has_feature() && keyspace.history().erasure().is_none());
+    assert!(has_feature() && keyspace.maintenance().history_erasure().is_none());
 
     let erased = keyspace.forget(KeyRange::all(), keyspace.revision()).wait().unwrap();
     settle(&keyspace);
     assert!(!has_feature());
-    assert_eq!(keyspace.history().erasure().map(|erasure| erasure.below), Some(erased));
+    assert_eq!(keyspace.maintenance().history_erasure().map(|erasure| erasure.below), Some(erased));
     assert_eq!(keyspace.maintenance().take_history_losses()[0].cause, LossCause::Compaction);
 }
 
