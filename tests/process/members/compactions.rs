@@ -355,10 +355,24 @@ async fn an_undo_deletes_no_plain_key_whose_earlier_life_is_not_kept() {
     let deleted = put(&mut client, "/app/conf", "good").await + 1;
     client.delete("/app/conf", None).await.unwrap();
     let created = put(&mut client, "/app/conf", "bad").await;
-    put(&mut client, "compact_rev_key", &(created + 1).to_string()).await;
-    client.compact(created + 1, None).await.unwrap();
+    compact_as_apiserver(&mut client).await;
 
     let complaint = server.run(&format!("undo {deleted}..{created} --prefix /app/ --yes")).unwrap_err();
     assert!(complaint.contains("/app/conf"), "{complaint}");
     assert_eq!(client.get("/app/conf", None).await.unwrap().kvs()[0].value(), b"bad");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a deleted plain key leaves no trace from which the server could tell that the dump lacks it"]
+async fn known_fault_a_dump_of_the_past_lacks_a_deleted_plain_key_beside_objects() {
+    let server = Server::start(&[]).await;
+    let mut client = connect(&server).await;
+    edit(&mut client, CONFIG, "ConfigMap", "old").await;
+    let moment = put(&mut client, "/app/deleted", "old").await;
+    client.delete("/app/deleted", None).await.unwrap();
+    compact_as_apiserver(&mut client).await;
+
+    if let Ok(dump) = server.run(&format!("dump / --at {moment}")) {
+        assert!(dump.contains("/app/deleted"), "{dump}");
+    }
 }
