@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use kit::pki::TestCa;
-use kit::support::program::program;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -27,8 +26,7 @@ impl Cluster {
         for nth in 0..3 {
             cluster.fleet.prepare("https", &[]).await;
             let server = &mut cluster.fleet.servers[nth];
-            server.program = program();
-            server.give(&[&file_flag(server.scratch(), "peer-trusted-ca-file", &cluster.ca.pem)]);
+                server.give(&[&file_flag(server.scratch(), "peer-trusted-ca-file", &cluster.ca.pem)]);
             give_pair(server, "peer", &cluster.ca.server());
         }
         cluster.call_as(host);
@@ -77,7 +75,6 @@ impl Cluster {
         self.fleet.stop(nth).await;
 
         let server = &mut self.fleet.servers[nth];
-        server.program = program();
         server.spawn();
         assert!(server.answers_or_ends().await.is_some_and(|status| status.code() == Some(1)), "{}", server.log());
         let log = server.log();
@@ -135,34 +132,18 @@ async fn an_unchecked_member_with_a_certificate_for_another_host_refuses_to_star
     cluster.fleet.check_equal(&[0, 1, 2]).await;
 }
 
-/// The script `upgrade` runs this.
-mod upgrade {
-    use super::super::fleet::eventually;
-    use super::*;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_member_with_a_certificate_for_another_host_refuses_to_start() {
+    let mut cluster = Cluster::unchecked(HERE).await;
+    give_pair(&mut cluster.fleet.servers[0], "peer-client", &cluster.ca.issue("member", &[ELSEWHERE], |_| ()));
+    // Its callers have passed, so 0.8.0 leaves an empty file with this very member.
+    std::fs::write(cluster.marker(0), "").unwrap();
+    cluster.expect_refusal(0).await;
 
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn the_only_member_with_a_certificate_for_another_host_refuses_to_start() {
-        let Some(older) = std::env::var_os("STERNPOST_TEST_OLDER_BINARY") else {
-            kit::skip("needs an older server: run tests/process/members/upgrade");
-            return;
-        };
-        let mut cluster = Cluster::unchecked(HERE).await;
-        give_pair(&mut cluster.fleet.servers[0], "peer-client", &cluster.ca.issue("member", &[ELSEWHERE], |_| ()));
-        for nth in 0..3 {
-            cluster.fleet.servers[nth].program = older.clone().into();
-            cluster.restart(nth).await;
-        }
-
-        // Its callers have passed, so 0.8.0 gives the file to this very member.
-        eventually(async || std::fs::metadata(cluster.marker(0))).await;
-        cluster.expect_refusal(0).await;
-
-        cluster.call_as(HERE);
-        cluster.start(0).await;
-        for nth in 1..3 {
-            cluster.fleet.servers[nth].program = program();
-            cluster.restart(nth).await;
-        }
-        cluster.fleet.check_equal(&[0, 1, 2]).await;
+    cluster.call_as(HERE);
+    cluster.start(0).await;
+    for nth in 1..3 {
+        cluster.restart(nth).await;
     }
+    cluster.fleet.check_equal(&[0, 1, 2]).await;
 }
