@@ -26,7 +26,7 @@ impl Cluster {
         for nth in 0..3 {
             cluster.fleet.prepare("https", &[]).await;
             let server = &mut cluster.fleet.servers[nth];
-                server.give(&[&file_flag(server.scratch(), "peer-trusted-ca-file", &cluster.ca.pem)]);
+            server.give(&[&file_flag(server.scratch(), "peer-trusted-ca-file", &cluster.ca.pem)]);
             give_pair(server, "peer", &cluster.ca.server());
         }
         cluster.call_as(host);
