@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::connected;
-use super::history::write_all;
+use super::history::{object, write_all};
 use super::last_change::{deleted, text};
 use super::lived_in::LivedInStore;
 
@@ -273,4 +273,20 @@ async fn a_manifest_among_plain_keys_makes_no_cluster() {
     let mut store = lived_in("/other/", &[manifest, "/app/flags/colour=good".to_owned()]).await;
     let bad = write_all(&mut store.client, &["/app/flags/colour=bad".to_owned()]).await;
     check(&store, "root", &format!("undo {bad}..{bad} --prefix /app/ --yes"), 0, &["bad -> good"]);
+}
+
+#[tokio::test]
+async fn a_gap_fails_the_undo_of_a_namespace_or_definition_only_if_it_may_hide_their_objects() {
+    let definition = "apiextensions.k8s.io/customresourcedefinitions/widgets.example.com";
+    let mut store = shop_with(&[object(definition, "", ""), object("example.com/widgets/shop/w", "", "")]).await;
+    let first = write_all(&mut store.client, &[deleted("example.com/"), deleted(definition)]).await;
+    let last = write_all(&mut store.client, &[terminating("shop"), deleted("namespaces/shop")]).await;
+    check(&store, "root", "forget --prefix /registry/secrets/", 0, &[]);
+
+    for words in [format!("{0}..{0} -A", last - 1), "ns/shop".to_owned(), "--deleted --since 1h -n shop".to_owned()] {
+        let said =
+            check(&store, "ann", &format!("undo {words} --dry-run"), 1, &["restore   /registry/namespaces/shop"]);
+        assert_eq!(said.matches("\nlost      /registry/secrets/: ").count(), 1, "{said}");
+    }
+    check(&store, "ann", &format!("undo {first}..{first} crd/widgets.example.com --dry-run"), 0, &["restores 1,"]);
 }

@@ -225,6 +225,11 @@ impl KeySelection {
             (Some(ObjectKey { namespace: Some(_), .. }), _) => self.has(&gap.key),
             // The prefix ends within the name of a namespace.
             (Some(busy), Some(ObjectKey { folder: NAMESPACES, name, .. })) => name.starts_with(busy.name),
+            (_, Some(ObjectKey { folder: DEFINITIONS, name, .. })) => {
+                let (plural, group) = name.split_once('.').unwrap_or_default();
+                let folder = format!("{}{group}/{plural}/", self.registry.prefix());
+                gap.key[..] == [0] || folder.as_bytes().starts_with(&gap.key) || gap.key.starts_with(folder.as_bytes())
+            }
             _ => true,
         }
     }

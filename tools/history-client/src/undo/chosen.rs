@@ -9,7 +9,7 @@ use super::gaps;
 use super::left_out::{LeftOutReason, LossReason};
 use crate::client::detached;
 use crate::history::helm_records::release_of;
-use crate::{ApiClient, BatchEntry, ChangeList, ChangeStory, ClientError, KeySelection, RevisionSet};
+use crate::{ApiClient, BatchEntry, ChangeList, ChangeStory, ClientError, KeySelection, RevisionSet, pb};
 
 #[derive(Clone, Debug, Default)]
 pub struct ChosenChanges {
@@ -46,6 +46,7 @@ impl ChosenChanges {
     ) -> Result<ChosenChanges, ClientError> {
         let mut chosen = ChosenChanges::default();
         let mut seen = HashSet::new();
+        let mut plain_creations = Vec::new();
         for part in parts {
             let mut versions = client.changes(&part.keys, revisions.first(), revisions.last()).await?;
             while let Some(change) = versions.next().await? {
@@ -63,18 +64,41 @@ impl ChosenChanges {
                 if is_named_deletion || story.is_by_user(client, selection).await? {
                     chosen.imply(&key, revision).is_implied = false;
                     chosen.deletions.extend(deletion.filter(|deletion| deletion.facts.is_some()));
+                    if story.change.after.is_some_and(|kv| kv.version == 1) && selection.cluster_of(&key).is_none() {
+                        plain_creations.push((key, revision));
+                    }
                 }
             }
         }
 
         // A gap can hide only the revisions that have shown no change.
-        if seen.len() < revisions.count() {
-            for part in parts {
-                let has_objects = chosen.keys().any(|key| selection.cluster_of(key).is_some());
-                chosen.lost.extend(gaps::of_revisions(client, part, revisions.first() - 1, has_objects).await?);
+        if seen.len() == revisions.count() {
+            return Ok(chosen);
+        }
+        // A range that has changed only objects was an apiserver's work, whatever else the store has.
+        let is_of_apiserver = !chosen.keys.is_empty() && chosen.keys().all(|key| selection.cluster_of(key).is_some());
+        for part in parts {
+            for gap in gaps::above(client, part, revisions.first() - 1).await? {
+                if gap.is_of_other_keys {
+                    chosen.doubt_creations(&plain_creations, revisions.first(), &gap);
+                }
+                if !(gap.is_of_other_keys && is_of_apiserver) {
+                    chosen.lost.push(gaps::loss(&gap));
+                }
             }
         }
         Ok(chosen)
+    }
+
+    /// A plain key that looks new may have been deleted earlier in the range, by a change that is not kept. So the undo
+    /// deletes it only if its creation is the range's first revision.
+    fn doubt_creations(&mut self, creations: &[(Bytes, i64)], first: i64, gap: &pb::Gap) {
+        for (key, created) in creations.iter().filter(|(_, created)| *created > first) {
+            if self.keys.get(key).is_some_and(|chosen| chosen.revisions.first() == Some(created)) {
+                self.keys.remove(key);
+                self.lost.push((key.clone(), LossReason::Gap(gap.begins)));
+            }
+        }
     }
 
     /// The last deletion of each key that was under way after `since`, and had begun by `until`. It passes over what

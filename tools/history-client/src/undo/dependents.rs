@@ -14,7 +14,7 @@ use rpc_wire::status;
 use super::deletion::{KeyDeletion, LastWrites, SPAN_MS, marked_at};
 use super::late_rollouts::workloads_of;
 use super::scope::Dependents;
-use super::{findings, opaque, strays};
+use super::{findings, gaps, opaque, strays};
 use crate::client::READS_AT_ONCE;
 use crate::history::facts::{contains_data, has_status};
 use crate::history::helm_records::release_of;
@@ -342,7 +342,14 @@ impl<'a> DependentSearch<'a> {
         };
         let contents = Vec::from_iter(with_cause(DeletionCause::Key(cause.key.clone())));
         let owned = Vec::from_iter(with_cause(DeletionCause::Owner(object.name.to_owned())).filter(is_owned));
-        let is_namespace = cause.is_namespace(selection) && (takes_all || selection.has_all_dependents());
+        let takes_contents = selection.is_container(&cause.key) && (takes_all || selection.has_all_dependents());
+        let is_namespace = cause.is_namespace(selection) && takes_contents;
+        let mut lost = Vec::new();
+        if takes_contents && *kind == UndoKind::Changes {
+            let contents = selection.of_key(cause.key.clone()).with_contents();
+            lost = gaps::of_deletions(self.client, &contents, cause.began - 1).await?;
+            lost.retain(|(key, _)| changes.lost.iter().all(|(named, _)| named != key));
+        }
         let (ended, last_absent) = if contents.is_empty() && owned.is_empty() && !is_namespace {
             (cause.moment.revision, *now)
         } else {
@@ -388,7 +395,9 @@ impl<'a> DependentSearch<'a> {
                 self.plan.warnings.push((effect.key, WITHOUT_IT.to_owned()));
             }
         }
-        Arc::make_mut(&mut self.scope.changes).left_out.extend(left_out);
+        let changes = Arc::make_mut(&mut self.scope.changes);
+        changes.left_out.extend(left_out);
+        changes.lost.extend(lost);
         Ok(effects)
     }
 }

@@ -50,6 +50,15 @@ pub(super) async fn each_difference(
         if may_hide_keys {
             seen.insert(key.clone());
         }
+        // A plain key that looks new may have had an earlier life, which is not kept.
+        if let Some(gap) = gaps.iter().find(|gap| gap.is_of_other_keys)
+            && scope.delete_new
+            && change.before.is_none()
+            && selection.cluster_of(&key).is_none()
+        {
+            visit(KeyFinding::Lost(key, LossReason::Gap(gap.begins)));
+            continue;
+        }
         if !change.before_is_corrupt && !change.after_is_corrupt {
             let is_terminating = |kv: &KeyValue| ObjectFacts::of(&kv.value).is_terminating;
             let was_going =

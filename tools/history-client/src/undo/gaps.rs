@@ -5,12 +5,18 @@
 use bytes::Bytes;
 
 use super::left_out::LossReason;
+use crate::client::if_permitted;
 use crate::{ApiClient, ClientError, KeySelection, UndoScope, pb};
 
 /// The gaps of a selection that reach above a revision. That of plain keys hides no object.
-async fn above(client: &ApiClient, selection: &KeySelection, revision: i64) -> Result<Vec<pb::Gap>, ClientError> {
+pub(super) async fn above(
+    client: &ApiClient,
+    selection: &KeySelection,
+    revision: i64,
+) -> Result<Vec<pb::Gap>, ClientError> {
     let keys = Some(selection.keys.clone());
-    let gaps = client.resolve(pb::ResolveRequest { keys, ..Default::default() }).await?.gaps;
+    let resolved = if_permitted(client.resolve(pb::ResolveRequest { keys, ..Default::default() }).await)?;
+    let gaps = resolved.unwrap_or_default().gaps;
     let mut gaps = Vec::from_iter(selection.notable_gaps(&gaps, revision).cloned());
     gaps.retain(|gap| !(gap.is_of_other_keys && selection.has_only_objects()));
     Ok(gaps)
@@ -18,17 +24,6 @@ async fn above(client: &ApiClient, selection: &KeySelection, revision: i64) -> R
 
 pub(super) fn loss(gap: &pb::Gap) -> (Bytes, LossReason) {
     (gap.key.clone(), LossReason::Gap(gap.begins))
-}
-
-/// A range that has changed objects was an apiserver's work, whatever else the store has.
-pub(super) async fn of_revisions(
-    client: &ApiClient,
-    selection: &KeySelection,
-    before: i64,
-    has_objects: bool,
-) -> Result<Vec<(Bytes, LossReason)>, ClientError> {
-    let gaps = above(client, selection, before).await?;
-    Ok(gaps.iter().filter(|gap| !(gap.is_of_other_keys && has_objects)).map(loss).collect())
 }
 
 /// `--since` begins where the history of plain keys does, and a key that exists needs no old value.
