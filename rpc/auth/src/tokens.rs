@@ -26,7 +26,7 @@ pub struct TokenSettings {
     pub ttl: Duration,
 }
 
-/// All simple tokens, or the JWTs that were verified before.
+/// All simple tokens, and the JWTs that were verified before.
 pub struct Tokens {
     settings: TokenSettings,
     issuer: MemberId,
@@ -43,7 +43,7 @@ struct KeptToken {
 }
 
 impl KeptToken {
-    /// A revoked token stays until it would have expired, so that neither a member nor its signature brings it back.
+    /// A revoked token stays until it would have expired, so that no member brings it back.
     fn is_revoked(&self) -> bool {
         self.claims.caller == Caller::Nobody
     }
@@ -60,11 +60,23 @@ impl Tokens {
             let expires = self.now().saturating_add(self.settings.ttl);
             return keys.sign(user, access, expires).ok_or_else(status::cannot_sign);
         }
+        self.issue_simple(Caller::LoggedIn(user.into(), access.revision()))
+    }
+
+    /// A simple token in place of a new JWT. A session needs one, because a signature cannot be revoked for good.
+    pub fn revocable(&self, token: &str) -> Result<String, Status> {
+        match self.caller(token) {
+            Some(Caller::Signed(user, revision)) => self.issue_simple(Caller::LoggedIn(user, revision)),
+            _ => Ok(token.to_owned()),
+        }
+    }
+
+    fn issue_simple(&self, caller: Caller) -> Result<String, Status> {
         let random: [u8; 16] = generate(&SystemRandom::new()).map_err(|_| status::stopped())?.expose();
         // etcd's shape: 16 letters, a dot, a number. The number tells members of version 0.2 whom to ask.
         let letters = random.map(|byte| char::from((b'A' + (byte >> 1) % 26) | (byte & 1) << 5));
         let token = format!("{}.{}", String::from_iter(letters), self.issuer.0);
-        self.adopt(&token, Caller::LoggedIn(user.into(), access.revision()));
+        self.adopt(&token, caller);
         Ok(token)
     }
 
@@ -104,12 +116,8 @@ impl Tokens {
         token.split_once('.').is_some_and(|(letters, number)| letters.len() == 16 && number.parse::<u64>().is_ok())
     }
 
-    /// Keeps a simple token that a member has confirmed, unless this server takes only JWTs. `Nobody` revokes a token
-    /// of either kind.
+    /// Keeps a simple token that a member has confirmed. `Nobody` revokes it.
     pub fn adopt(&self, token: &str, caller: Caller) {
-        if self.settings.jwt.is_some() && caller != Caller::Nobody {
-            return;
-        }
         let now = self.now();
         let claims = TokenClaims { caller, login: None };
         self.keep(token, KeptToken { claims, expires: now.saturating_add(self.settings.ttl), is_used: false }, now);
@@ -120,7 +128,7 @@ impl Tokens {
             if kept.is_revoked() {
                 return None;
             }
-            if self.settings.jwt.is_none() {
+            if !matches!(kept.claims.caller, Caller::Signed(..)) {
                 kept.expires = now.saturating_add(self.settings.ttl);
                 kept.is_used = true;
             }
@@ -214,7 +222,8 @@ mod tests {
         let signed = Arc::new(JwtKeys::new("HS256", Some(b"secret"), None).expect("a key"));
         for jwt in [None, Some(signed)] {
             let tokens = Tokens::new(TokenSettings { jwt, ttl: TTL }, MemberId(1));
-            let token = tokens.issue("ann", &users(7, "hash")).expect("a token");
+            let token = tokens.revocable(&tokens.issue("ann", &users(7, "hash")).expect("a token")).expect("a token");
+            assert!(Tokens::is_simple(&token));
             let ann = tokens.caller(&token).expect("it is valid");
             tokens.adopt(&token, Caller::Nobody);
             tokens.adopt(&token, ann);

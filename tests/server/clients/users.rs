@@ -84,13 +84,14 @@ async fn an_open_watch_outlives_its_token_and_a_new_one_asks_for_a_login() {
     assert_eq!(stream.message().await.unwrap().unwrap().events().len(), 1);
 }
 
-/// Logs out of the web UI. Returns the server, and the head of a read with the revoked JWT.
-async fn logged_out(secret: &tempfile::NamedTempFile) -> (Server, String) {
-    std::fs::write(secret, "secret").unwrap();
+#[tokio::test]
+async fn a_logout_lasts_through_a_restart_also_at_a_server_with_jwts() {
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, "secret").unwrap();
     let flag = format!("--auth-token=jwt,sign-method=HS256,ttl=1h,priv-key={}", secret.path().display());
     let host = format!("127.0.0.1:{}", free_port());
     let ui = format!("http://{host}");
-    let (server, _, _) = guarded(&[&flag, "--listen-ui-urls", &ui]).await;
+    let (mut server, _, _) = guarded(&[&flag, "--listen-ui-urls", &ui]).await;
 
     let head = format!("POST /api HTTP/1.0\r\nhost: {host}\r\norigin: {ui}\r\ncontent-type: application/json");
     let (_, answer) = ask_with(&ui, &head, r#"{"login":{"name":"root","password":"hunter2"}}"#).await;
@@ -100,28 +101,14 @@ async fn logged_out(secret: &tempfile::NamedTempFile) -> (Server, String) {
     assert_eq!(status_of(&server, &read).await, 200);
 
     assert_eq!(ask_with(&ui, &format!("{head}\r\n{header}"), r#"{"logout":{}}"#).await.0, 200);
-    (server, read)
+    assert_eq!(status_of(&server, &read).await, 401);
+    server.kill();
+    server.start_again().await;
+    assert_eq!(status_of(&server, &read).await, 401);
 }
 
 async fn status_of(server: &Server, read: &str) -> u16 {
     ask_with(&server.url(), read, r#"{"key":"YQ=="}"#).await.0
-}
-
-#[tokio::test]
-async fn a_logout_revokes_a_jwt() {
-    let secret = tempfile::NamedTempFile::new().unwrap();
-    let (server, read) = logged_out(&secret).await;
-    assert_eq!(status_of(&server, &read).await, 401);
-}
-
-#[tokio::test]
-#[ignore = "a revocation is only in memory, and the signature stays valid"]
-async fn known_fault_a_jwt_stays_revoked_after_a_restart() {
-    let secret = tempfile::NamedTempFile::new().unwrap();
-    let (mut server, read) = logged_out(&secret).await;
-    server.kill();
-    server.start_again().await;
-    assert_eq!(status_of(&server, &read).await, 401);
 }
 
 #[tokio::test]

@@ -160,7 +160,10 @@ impl UiCall {
         match self {
             UiCall::Login { name, password } => {
                 context.client.log_in(etcd::AuthenticateRequest { name, password }).await?;
-                Ok(json!({"token": context.client.token.as_ref().and_then(|token| token.to_str().ok())}))
+                match context.client.token.as_ref().and_then(|token| token.to_str().ok()) {
+                    Some(token) => Ok(json!({"token": context.server.node.session_token(token).await?})),
+                    None => Ok(json!({"token": null})),
+                }
             }
             UiCall::Logout {} => {
                 if let Some(token) = context.credentials.token() {

@@ -245,6 +245,15 @@ impl Node {
         }
     }
 
+    /// A token for a session of the web UI, in place of that of its login. No restart makes it valid after a logout.
+    pub async fn session_token(&self, token: &str) -> Result<String, Status> {
+        let session = self.tokens().revocable(token)?;
+        if session != token {
+            self.share_token(&session).await;
+        }
+        Ok(session)
+    }
+
     /// Makes a valid token void, here and at the members that answer.
     pub async fn revoke_token(&self, token: &str) {
         if self.tokens().caller(token).is_none() {
