@@ -10,7 +10,11 @@ mod watching;
 mod ways_in;
 mod writing;
 
+use std::io::Write;
+use std::process::Command;
+
 use etcd_client::{Client, Permission, Txn, TxnOp};
+use kit::support::program::{Ended, Run};
 use kit::support::server::Server;
 
 async fn connected(flags: &[&str]) -> (Server, Client) {
@@ -49,4 +53,12 @@ fn advised(server: &Server, command: &str) -> String {
 #[track_caller]
 fn check(server: &Server, line: &str, expected: &str) {
     assert_eq!(server.run(line).as_deref(), Ok(expected), "{line}");
+}
+
+/// Runs a command whose standard input is a terminal, at which this answer is typed.
+pub(crate) fn run_at_terminal(command: &mut Command, answer: &str) -> Ended {
+    let terminal = nix::pty::openpty(None, None).unwrap();
+    let mut keyboard = std::fs::File::from(terminal.master);
+    writeln!(keyboard, "{answer}").unwrap();
+    command.stdin(terminal.slave).run()
 }

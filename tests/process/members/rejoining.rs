@@ -10,6 +10,7 @@ use kit::support::program::{Run, sternpost};
 use kit::support::server::{Server, free_port};
 
 use super::fleet::{Fleet, eventually};
+use crate::commands::run_at_terminal;
 
 pub(super) const REJOIN: &[&str] = &["--rejoin", "--election-timeout=500", "--heartbeat-interval=50"];
 
@@ -244,7 +245,12 @@ async fn one_member_becomes_three_and_one_and_three_again() {
 
     let last = fleet.id(2).await;
     eventually(async || fleet.client(fleet.roles().await[0]).await.move_leader(last).await).await;
-    assert_eq!(fleet.resize(1, "1m").await.unwrap().matches("removed").count(), 2);
+    let first = all.trim_start_matches("--initial-cluster=").split(',').next().unwrap();
+    let shrink = |answer| tokio::task::block_in_place(|| run_at_terminal(sternpost("resize").arg(first), answer));
+    let declined = shrink("n");
+    assert!(!declined.status.success() && declined.stderr.contains("Remove m1, m2 from"), "{declined:?}");
+    assert_eq!(fleet.members(0).await.len(), 3);
+    assert_eq!(shrink("y").printed().matches("removed").count(), 2);
     for nth in [1, 2] {
         fleet.check_waits(nth, "the cluster has no member at").await;
     }

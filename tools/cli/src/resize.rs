@@ -1,19 +1,23 @@
 //! `sternpost resize`: adds and removes members, so that a cluster with `--rejoin` has those of a list.
 
+use std::io::{IsTerminal, stdin};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use objects::escaped_line;
 use rpc_members::{Login, PeerTrust, Resize};
 use rpc_net::edge::member_url::{InitialCluster, InitialClusterError, MemberUrl, parse_initial_cluster};
 use text::duration;
 
 use crate::arguments::WithSources;
 use crate::client::{self, LoginFlags};
+use crate::console::confirm;
 use crate::error::CommandError;
 
 const AFTER_HELP: &str = "Run the command before you start new servers with --rejoin, and before you stop the servers to remove. A new member becomes
-a voter when it has caught up. Voters that are not in the list are removed; learners from `sternpost member add` stay.
+a voter when it has caught up. Voters that are not in the list are removed, at a terminal after a question;
+learners from `sternpost member add` stay.
 
 The command calls the peer URLs, with a member's certificate if they need one. Run it on the host that the certificate
 names. Without mutual TLS at the peer URLs, a cluster with authentication needs --user with the role root.";
@@ -44,6 +48,9 @@ pub(super) struct ResizeArgs {
     /// How long to try
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "1m")]
     timeout: Duration,
+    /// Do not ask before a voter is removed
+    #[arg(short, long)]
+    yes: bool,
     /// Succeed if no host name of the list resolves, as before a first installation
     #[arg(long)]
     if_present: bool,
@@ -97,7 +104,15 @@ pub(super) fn run(args: &ResizeArgs) -> Result<String, CommandError> {
         timeout: args.timeout,
         allows_absence: args.if_present,
     };
-    Ok(client::runtime()?.block_on(resize.run(|line| println!("{line}")))?)
+    let ask = async |mut voters: Vec<String>| {
+        if args.yes || !stdin().is_terminal() {
+            return Ok(());
+        }
+        voters.sort();
+        let question = format!("Remove {} from the cluster's voters?", escaped_line(voters.join(", ")));
+        confirm(&question, "no voter was removed").await.map_err(|refusal| refusal.to_string())
+    };
+    Ok(client::runtime()?.block_on(resize.run(|line| println!("{line}"), ask))?)
 }
 
 #[cfg(test)]

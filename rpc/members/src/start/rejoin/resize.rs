@@ -1,6 +1,6 @@
 //! Gives a cluster the members of a list, before servers with `--rejoin` are started or stopped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -39,20 +39,34 @@ enum ResizeOutcome {
     Done(String),
     /// The list is wrong, so waiting does not help.
     Refused(String),
+    /// These voters, each with its name, must go, and the user has not agreed to that yet.
+    WouldRemove(BTreeMap<MemberId, String>),
 }
 
 impl Resize {
-    /// Tells `report` each change. Returns the last line; the error is one line too.
-    pub async fn run(&self, report: impl Fn(&str)) -> Result<String, String> {
+    /// Tells `report` each change. Before any change, `confirm` gets the names of the voters to remove, and may fail.
+    /// Returns the last line; the error is one line too.
+    pub async fn run(
+        &self,
+        report: impl Fn(&str),
+        confirm: impl AsyncFn(Vec<String>) -> Result<(), String>,
+    ) -> Result<String, String> {
         if self.allows_absence && self.is_absent().await {
             return Ok("no host of the list exists, so there is no cluster to resize".to_owned());
         }
         if self.members.values().flatten().any(|url| MemberUrl::is_https(url)) {
             self.trust.config()?;
         }
-        let begun = Instant::now();
+        let mut begun = Instant::now();
+        let mut confirmed = BTreeSet::new();
         loop {
-            match self.step().await {
+            match self.step(&confirmed).await {
+                Ok(ResizeOutcome::WouldRemove(voters)) => {
+                    confirmed.extend(voters.keys());
+                    let asked = Instant::now();
+                    confirm(voters.into_values().collect()).await?;
+                    begun += asked.elapsed();
+                }
                 Ok(ResizeOutcome::Done(line)) => return Ok(line),
                 Ok(ResizeOutcome::Changed(line)) => report(&line),
                 Ok(ResizeOutcome::Refused(why)) => return Err(format!("the cluster is not resized: {why}")),
@@ -77,8 +91,8 @@ impl Resize {
         true
     }
 
-    /// Makes one change at most.
-    async fn step(&self) -> Result<ResizeOutcome, String> {
+    /// Makes one change at most. Of the voters, it removes only `confirmed` ones.
+    async fn step(&self, confirmed: &BTreeSet<MemberId>) -> Result<ResizeOutcome, String> {
         let outsider = Outsider {
             trust: &self.trust,
             election: ELECTION,
@@ -90,8 +104,21 @@ impl Resize {
         if let Some(why) = self.misspelling(&cluster).or_else(|| self.misnomer(&cluster)) {
             return Ok(ResizeOutcome::Refused(why));
         }
+        let changes = self.changes_of(&cluster);
+        let unconfirmed = |change: &EntryChange| match *change {
+            EntryChange::Remove(id) if is_voter(&cluster, id) && !confirmed.contains(&id) => {
+                let published = cluster.table.published(id);
+                Some((id, published.map_or_else(|| cluster.urls_of(id).join(","), |own| own.name.clone())))
+            }
+            _ => None,
+        };
+        let voters: BTreeMap<_, _> = changes.iter().filter_map(unconfirmed).collect();
+        if !voters.is_empty() {
+            return Ok(ResizeOutcome::WouldRemove(voters));
+        }
+
         let mut refusals = Vec::new();
-        for change in self.changes_of(&cluster) {
+        for change in changes {
             let outcome = match change {
                 EntryChange::Remove(id) if is_voter(&cluster, id) && !self.can_stand_alone(&cluster, &occupants) => {
                     Err(ChangeFailure::NotNow(
