@@ -80,16 +80,26 @@ async fn a_dump_returns_under_another_prefix_with_its_binary_keys_and_values() {
 }
 
 #[tokio::test]
-async fn load_names_and_leaves_out_a_key_that_has_or_had_a_lease() {
+async fn load_leaves_out_a_key_that_has_or_had_a_lease_only_if_it_is_told_to() {
     let (server, mut client) = connected(&[]).await;
     let lease = client.lease_grant(600, None).await.unwrap().id();
     client.put("leader", "pg2", Some(PutOptions::new().with_lease(lease))).await.unwrap();
     let file = r#"{"keys": [
         {"key": "leader", "value": "pg1"}, {"key": "lock", "value": "", "leased": true}, {"key": "port", "value": "1"}]}"#;
 
-    let printed = load(&server, "--overwrite", file).run().printed();
+    for flags in ["--overwrite", "--dry-run"] {
+        load(&server, flags, file).run().check_refusal("2 keys with a lease would be left out");
+    }
+    check(&server, "ls", "leader\n");
+
+    let printed = load(&server, "--skip-leased", file).run().printed();
     assert!(printed.contains("leader: it has a lease") && printed.contains("lock: it had a lease"), "{printed}");
     check(&server, "get a --from-key", "leader\npg2\nport\n1\n");
+
+    let cluster = r#"{"keys": [{"key": "/t/events/shop/pulled", "value": "{}", "leased": true},
+        {"key": "/t/masterleases/10.0.0.1", "value": "{}", "leased": true},
+        {"key": "/t/namespaces/kube-system", "value": "{}"}]}"#;
+    load(&server, "--no-bump", cluster).run().check(0, "wrote 1 key");
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Several Kubernetes clusters in one store: moving one in, and the kept history of each.
 
 use etcd_client::{Client, CompactionOptions, GetOptions};
-use kit::support::program::{Run, sternpost};
+use kit::support::program::{Run, number, sternpost};
 use kit::support::server::Server;
 
 use super::files::load;
@@ -52,7 +52,7 @@ async fn a_cluster_arrives_above_its_revision_and_its_neighbour_loses_nothing() 
 
     // Nothing is written after this bump, so an incremental backup and the WAL end with it.
     let seen = arrived + 10;
-    load(&server, "", &cluster("/t/", seen)).run().check(0, "wrote 0 keys");
+    load(&server, "--force-bump", &cluster("/t/", seen)).run().check(0, "wrote 0 keys");
     server.run("backup now").unwrap();
     server.kill();
     server.start_again().await;
@@ -63,6 +63,27 @@ async fn a_cluster_arrives_above_its_revision_and_its_neighbour_loses_nothing() 
     sternpost(&format!("backup check {url}")).run().check(0, "the backup is sound");
     let dumped = |at: &str| sternpost(&format!("dump /neighbour/ --backup {url} {at}")).run().printed();
     assert_eq!([dumped(&format!("--at {before}")), dumped("")].map(|dump| dump.matches("\"key\"").count()), [1, 3]);
+}
+
+#[tokio::test]
+async fn a_load_passes_the_restore_of_an_earlier_snapshot_only_by_force() {
+    let (server, mut client) = connected(&[]).await;
+    let snapshot = server.scratch().join("night.db");
+    server.run(&format!("snapshot save {}", snapshot.display())).unwrap();
+
+    let far_ahead = cluster("/far/", 31_445_602_762_000);
+    load(&server, "", &far_ahead).run().check_refusal("ahead of the clock");
+    assert_eq!(put(&mut client, "a", "1").await, 2);
+
+    load(&server, "", &cluster("/t/", SEEN)).run().check(0, "wrote 1 key");
+    let seen = put(&mut client, "a", "2").await;
+    let mut restore = sternpost("snapshot restore");
+    let restored = restore.arg(snapshot).arg("--data-dir").arg(server.scratch().join("restored")).run().printed();
+    assert!(number(&restored, "revision") > seen, "{restored} after {seen}");
+
+    let forced = load(&server, "--force-bump", &far_ahead).run();
+    assert!(forced.status.success() && forced.stderr.contains("take a new snapshot"), "{forced:?}");
+    assert!(put(&mut client, "a", "3").await > 31_445_602_762_000);
 }
 
 #[tokio::test]

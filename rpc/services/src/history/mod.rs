@@ -14,7 +14,7 @@ use rpc_wire::pb::sternpost::v1::history_server::History;
 use rpc_wire::pb::sternpost::v1::resolve_request::When;
 use rpc_wire::{message_stream, status};
 use storage::upkeep::CompactionCause;
-use storage::{Error, HistoryView, KeyRange, Keyspace, RangeEnd, ReadPermit, Revision};
+use storage::{Error, HistoryView, KeyRange, Keyspace, RangeEnd, ReadPermit, Revision, RevisionBump};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
@@ -114,16 +114,28 @@ impl History for HistoryService {
     }
 
     async fn bump(&self, request: Request<pb::BumpRequest>) -> Answered<pb::BumpResponse> {
-        let (call, (seen, _)) = self.0.begin(request).await?;
+        let (call, (seen, request)) = self.0.begin(request).await?;
         let from = self.0.keyspace.revision();
-        let mut reply = pb::BumpResponse { revision: from.0, unready_members: Vec::new() };
+        let mut reply = pb::BumpResponse { revision: from.0, ..pb::BumpResponse::default() };
         if !(from.0..BUMP_REVISION_END).contains(&seen.0) {
             return Ok(Response::new(reply));
         }
 
+        let now_ms = self.0.keyspace.server().wall_ms();
+        let bump = match RevisionBump::behind_clock(seen, now_ms) {
+            Ok(bump) => bump,
+            Err(ahead) => {
+                reply.ahead_ms = ahead.as_millis().try_into().unwrap_or(u64::MAX);
+                if !request.force {
+                    return Ok(Response::new(reply));
+                }
+                RevisionBump::forced(seen, now_ms)
+            }
+        };
+
         reply.unready_members = self.0.config.node.members_without_bump().await;
         if reply.unready_members.is_empty() {
-            reply.revision = call.write(|keyspace| keyspace.bump_revision(seen)).await?.0;
+            reply.revision = call.write(|keyspace| keyspace.bump_revision(bump)).await?.0;
             info!(%from, to = reply.revision, "raised the revision for keys from another store");
         }
         Ok(Response::new(reply))

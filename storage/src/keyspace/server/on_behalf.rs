@@ -20,9 +20,9 @@ use crate::model::permit::ToTheEnd;
 use crate::model::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnReply};
 use crate::model::request::{DeleteRange, Put, Txn};
 use crate::model::types::{LeaseId, Revision};
-use crate::mvcc::apply::command::{BUMP_UNIT, Command};
+use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::deferred_reads::Settled;
-use crate::mvcc::apply::recovery::RecoveredState;
+use crate::mvcc::apply::recovery::RevisionBump;
 use crate::mvcc::apply::{Reply, permissions};
 
 /// One write for a caller. Each method does the same as its namesake of [`Keyspace`]. The inner result, `Judged`, is an
@@ -80,11 +80,9 @@ impl OnBehalf<'_> {
         Pending::new(plan.run(self.keyspace.unowned(), Some(self.caller)))
     }
 
-    /// Raises the revision to that of a recovery from `seen`, which also covers what another store has written since
-    /// `seen`. It compacts nothing. All members must know `Command::Bump`. Needs the role `root`.
-    pub fn bump_revision(self, seen: Revision) -> Pending<Judged<Revision>> {
-        let to = RecoveredState { revision: seen, time_ms: 0 }.raised(self.keyspace.server().wall_ms());
-        self.send(Command::Bump((to.0 / BUMP_UNIT + 1).saturating_mul(BUMP_UNIT)), revision)
+    /// Raises the revision, and compacts nothing. All members must know `Command::Bump`. Needs the role `root`.
+    pub fn bump_revision(self, bump: RevisionBump) -> Pending<Judged<Revision>> {
+        self.send(Command::Bump(bump.0), revision)
     }
 
     /// Needs the role `root`.

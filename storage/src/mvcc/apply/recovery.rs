@@ -15,7 +15,10 @@
 //! - A snapshot of revision 663,000,000,000 is slightly ahead. It gets 663,000,000,000 + 1,000,000,000 + 75,600,000 =
 //!   664,075,600,000.
 
+use std::time::Duration;
+
 use crate::model::types::Revision;
+use crate::mvcc::apply::command::BUMP_UNIT;
 
 /// The clock's revision counts from 2026 on. It has 14 digits until 2176.
 const EPOCH_MS: u64 = 1_767_225_600_000;
@@ -77,6 +80,35 @@ impl RecoveredState {
     }
 }
 
+/// A raise of a running store's revision, for keys whose clients have seen a higher one in another store.
+///
+/// The store's earlier snapshots restore to the clock's revision. So a bump must not pass that revision, or a restore
+/// would fall below what the clients of all other keys have seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RevisionBump(pub(crate) i64);
+
+impl RevisionBump {
+    /// A bump above `seen`, as close to the clock as possible: that also covers what the other store has written since
+    /// `seen`. The error is the time until the clock allows one.
+    pub fn behind_clock(seen: Revision, now_ms: u64) -> Result<RevisionBump, Duration> {
+        let clock = clock_revision(now_ms);
+        let lowest = next_bump(seen);
+        if lowest > clock {
+            return Err(Duration::from_millis(lowest.abs_diff(clock).div_ceil(REVISIONS_PER_MS)));
+        }
+        Ok(RevisionBump(clock - clock % BUMP_UNIT))
+    }
+
+    /// A bump to the revision of a recovery from `seen`, wherever the clock is.
+    pub fn forced(seen: Revision, now_ms: u64) -> RevisionBump {
+        RevisionBump(next_bump(RecoveredState { revision: seen, time_ms: 0 }.raised(now_ms)))
+    }
+}
+
+fn next_bump(above: Revision) -> i64 {
+    (above.0 / BUMP_UNIT + 1).saturating_mul(BUMP_UNIT)
+}
+
 fn clock_revision(time_ms: u64) -> i64 {
     i64::try_from(time_ms.saturating_sub(EPOCH_MS).saturating_mul(REVISIONS_PER_MS)).unwrap_or(0)
 }
@@ -122,6 +154,21 @@ mod tests {
         assert_eq!(raised(50, 0, EPOCH_MS + 5), 105);
         assert_eq!(raised(50, 0, 0), 50 + MARGIN);
         assert_eq!(raised(5000, EPOCH_MS + DAY_MS, EPOCH_MS + 5), 5000 + MARGIN, "saved in the future");
+    }
+
+    #[test]
+    fn a_bump_passes_what_was_seen_and_never_the_restore_of_an_earlier_snapshot() {
+        let now_ms = day(1) + 12_345;
+        let clock = clock_revision(now_ms);
+        for seen in [2, clock - BUMP_UNIT, clock - 1, clock, clock + MARGIN, RESTORED_BY_0_5_0] {
+            let wait = RevisionBump::behind_clock(Revision(seen), now_ms).err().unwrap_or_default();
+            assert_eq!(wait.is_zero(), seen <= clock - BUMP_UNIT, "{seen}");
+
+            let then_ms = now_ms + u64::try_from(wait.as_millis()).expect("it is some years");
+            let RevisionBump(to) = RevisionBump::behind_clock(Revision(seen), then_ms).expect("the time has come");
+            assert!(seen < to && to <= raised(2, day(0), then_ms) && to % BUMP_UNIT == 0, "{seen}");
+            assert!(RevisionBump::forced(Revision(seen), now_ms).0 > seen);
+        }
     }
 
     #[test]

@@ -23,6 +23,7 @@ use tonic::Status;
 use tools_history_client::LeasedKeys;
 
 use super::bump::{self, BumpRefusal, SYSTEM_NAMESPACE};
+use super::cluster_prefixes::ClusterPrefixes;
 use super::output::KeyPrinter;
 use super::pages::PAGE_BYTES_MAX;
 use super::put::revision_is;
@@ -44,7 +45,8 @@ const MOVABLE_ENCRYPTION: [&[u8]; 2] = [b"aescbc:", b"secretbox:"];
 
 const HELP: &str = "Checks the whole file and the user's rights, and prints each key that it creates or overwrites.
 If a key has another value, it asks at a terminal, and otherwise writes nothing. It deletes no key.
-It leaves out keys that have or had a lease. For a Kubernetes cluster, it raises the revision above that of the dump.
+A key that has or had a lease needs --leased or --skip-leased; Kubernetes' events and master leases are left out unasked.
+For a Kubernetes cluster, it raises the revision above that of the dump.
 A large file takes several transactions. After a failure, the same command writes the rest.";
 
 #[derive(Args)]
@@ -67,9 +69,15 @@ pub(crate) struct LoadArgs {
     /// Also write keys that have or had a lease; a created one never expires
     #[arg(long)]
     leased: bool,
+    /// Leave out keys that have or had a lease
+    #[arg(long, conflicts_with = "leased")]
+    skip_leased: bool,
     /// Leave the store's revision as it is; then restart the controllers and kubelets of a loaded cluster
     #[arg(long)]
     no_bump: bool,
+    /// Raise the revision even beyond the clock's; earlier snapshots then restore below what clients have seen
+    #[arg(long, conflicts_with = "no_bump")]
+    force_bump: bool,
     /// Only print the changes; needs no right to write
     #[arg(long)]
     dry_run: bool,
@@ -117,6 +125,8 @@ enum LoadError {
          the missing keys all the same"
     )]
     NoValues(String),
+    #[error("{0} with a lease would be left out: give --leased to write such keys without one, or --skip-leased")]
+    Leased(String),
     #[error("{0} has changed since it was compared")]
     Conflict(String),
     #[error("interrupted")]
@@ -151,6 +161,7 @@ struct WantedKeys {
     new_prefix: String,
     lack_values: bool,
     has_cluster: bool,
+    clusters: ClusterPrefixes,
     revision: Option<i64>,
 }
 
@@ -180,6 +191,8 @@ struct Comparison {
     /// The keys to write, without values, each with the `mod_revision` and lease that it has now.
     changes: KeySpool,
     overwrites: u64,
+    /// The keys that are left out for a lease, and that nobody renews by routine.
+    leased: u64,
     creates_cluster: bool,
     /// The store's revision.
     revision: i64,
@@ -228,6 +241,7 @@ fn read_file(args: &LoadArgs) -> Result<WantedKeys, LoadError> {
     let old_prefix = old_prefix(args, facts.prefix)?;
     let new_prefix = args.prefix.as_ref().unwrap_or(&old_prefix).clone();
     let mut has_cluster = false;
+    let mut clusters = ClusterPrefixes::default();
     for stored in given.keys()? {
         let stored = stored?;
         let key = match stored.key.strip_prefix(old_prefix.as_bytes()) {
@@ -239,6 +253,7 @@ fn read_file(args: &LoadArgs) -> Result<WantedKeys, LoadError> {
             return Err(LoadError::Encrypted(escaped_line(stored.key)));
         }
         has_cluster |= key.ends_with(SYSTEM_NAMESPACE);
+        clusters.learn(&key);
     }
 
     if facts.is_partial {
@@ -253,6 +268,7 @@ fn read_file(args: &LoadArgs) -> Result<WantedKeys, LoadError> {
         new_prefix,
         lack_values: facts.lacks_values,
         has_cluster,
+        clusters,
         revision: facts.revision,
     })
 }
@@ -280,12 +296,15 @@ async fn load(
     written: &mut u64,
 ) -> Result<(), LoadError> {
     let WantedKeys { lack_values, has_cluster, revision: seen, .. } = wanted;
-    let Comparison { mut changes, overwrites, creates_cluster, revision: current } =
+    let Comparison { mut changes, overwrites, leased, creates_cluster, revision: current } =
         compare(client, &mut wanted, args).await?;
     let creations = changes.count - overwrites;
     let kept = wanted.given.count - changes.count;
     print(format_args!("{creations} to create, {overwrites} to overwrite, {kept} to leave"))?;
     let must_raise = has_cluster && !args.no_bump && seen.map_or(creates_cluster, |seen| current < seen);
+    if leased > 0 && !args.skip_leased {
+        return Err(LoadError::Leased(counted(leased, "key")));
+    }
     if args.dry_run {
         if must_raise {
             note("would raise the store's revision beyond 32 bits, which cannot be undone; --no-bump keeps it");
@@ -310,7 +329,8 @@ async fn load(
     match seen {
         _ if !must_raise => {}
         Some(seen) => {
-            bump::raise_above(client, seen).await.map_err(|cause| LoadError::LowerRevision { seen, current, cause })?;
+            let raised = bump::raise_above(client, seen, args.force_bump).await;
+            raised.map_err(|cause| LoadError::LowerRevision { seen, current, cause })?;
         }
         None => bump::raise_blindly(client, current).await,
     }
@@ -335,11 +355,13 @@ async fn load(
 }
 
 async fn compare(client: &mut Client, keys: &mut WantedKeys, args: &LoadArgs) -> Result<Comparison, LoadError> {
-    let mut compared = Comparison { changes: KeySpool::new()?, overwrites: 0, creates_cluster: false, revision: 0 };
+    let mut compared =
+        Comparison { changes: KeySpool::new()?, overwrites: 0, leased: 0, creates_cluster: false, revision: 0 };
     let mut printer = KeyPrinter::new();
     let leased = if args.leased { LeasedKeys::Write } else { LeasedKeys::Withhold };
 
     let count = keys.given.count;
+    let clusters = std::mem::take(&mut keys.clusters);
     in_transactions(client, keys.all()?, count, LoadStep::Compare, |batch, reply| {
         compared.revision = reply.header.map_or(0, |header| header.revision);
         for (wanted, found) in batch.iter().zip(reply.responses) {
@@ -358,6 +380,7 @@ async fn compare(client: &mut Client, keys: &mut WantedKeys, args: &LoadArgs) ->
                 printer.line(format!("skip      {key}"))?;
             } else if let Some(objection) = leased.objection(wanted.lease, lease) {
                 printer.line(format!("skip      {key}: {objection}"))?;
+                compared.leased += u64::from(!clusters.is_routine(wanted));
             } else {
                 printer.line(format!("{:<10}{key}", if exists { "overwrite" } else { "create" }))?;
                 compared.overwrites += u64::from(exists);

@@ -1,6 +1,7 @@
 //! The commands that write, read, delete, watch, list, dump and load keys, on Sternpost or etcd.
 
 mod bump;
+mod cluster_prefixes;
 pub(super) mod del;
 pub(super) mod dump;
 mod file;
