@@ -138,6 +138,8 @@ async fn with_tls_a_starting_member_holds_grpc_and_answers_a_probe_that_offers_b
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_waits_under_rejoin_holds_grpc_clients() {
     let mut fleet = with_first_cut_off(&["--rejoin"]).await;
+    // A request for a seat has no URL, so it passes the cut. Without a quorum, nobody can grant it.
+    fleet.servers[2].kill();
     std::fs::remove_dir_all(fleet.servers[0].data()).unwrap();
     fleet.start_waiting(0, "waiting for a seat").await;
 
