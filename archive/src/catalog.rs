@@ -73,7 +73,7 @@ impl Catalog {
     }
 
     /// The end of the newest object of a timeline.
-    pub(crate) fn end_of(&self, id: TimelineId) -> Option<Point> {
+    pub fn end_of(&self, id: TimelineId) -> Option<Point> {
         self.timeline(id)?.newest()
     }
 

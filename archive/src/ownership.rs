@@ -16,6 +16,7 @@ use storage::Revision;
 
 use crate::catalog::{Catalog, TimelineObjects};
 use crate::format::claim::Claim;
+use crate::format::point::Point;
 use crate::format::timeline::{TimelineId, TimelineParent};
 
 /// Who owns a prefix, and who did before.
@@ -35,16 +36,11 @@ pub struct Ownership {
 /// Where a store comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreOrigin {
-    /// It has never had a backup, or runs on a copy of a directory.
+    /// It has never had a backup, runs on a copy of a directory, or was restored by hand.
     Unknown,
     /// It has written this timeline, and has all changes that the timeline has.
-    Writes {
-        /// The timeline.
-        timeline: TimelineId,
-        /// The parent of the timeline.
-        parent: Option<TimelineId>,
-    },
-    /// It was restored from this timeline.
+    Writes(TimelineId),
+    /// It was restored from this timeline, and `--restore-if-missing` says that it is production.
     Restored(TimelineId),
     /// It must leave this timeline: its cluster was replaced by force, or its clock was set back.
     Continues(TimelineId),
@@ -70,6 +66,28 @@ pub enum Admission {
 /// Several timelines may be production. It prints as a sentence that names each with its end.
 #[derive(Clone, Debug)]
 pub struct OwnerConflict(Vec<String>);
+
+/// Why the current timeline may not be the backup of production. It prints as a sentence.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum OwnerFault {
+    /// Several timelines are current.
+    #[error("{0}")]
+    Conflict(OwnerConflict),
+    /// No store has begun since `hand-over --new-store`.
+    #[error("the prefix was handed to the next new store, and none has begun its backup; start that store")]
+    Vacant,
+    /// The current timeline has no object.
+    #[error(
+        "the prefix belongs to timeline {0}, which has uploaded nothing; if no store has it, hand the prefix over again"
+    )]
+    IdleOwner(TimelineId),
+    /// A store serves without uploading, and the owner has not shown that it runs.
+    #[error(
+        "the store of timeline {0} serves without a backup, and the owner of the prefix is silent; \
+         hand the prefix to the one that is production"
+    )]
+    Applicant(TimelineId),
+}
 
 impl Ownership {
     pub(crate) fn of(catalog: &Catalog, parents: BTreeMap<TimelineId, TimelineParent>) -> Ownership {
@@ -201,6 +219,11 @@ impl Ownership {
         self.is_current(timeline) && !self.awaits_new_store
     }
 
+    /// True if an operator has handed the prefix to the next new store, and none has taken it yet.
+    pub fn awaits_new_store(&self) -> bool {
+        self.awaits_new_store
+    }
+
     /// True if an owner or an operator has turned the store of a timeline away.
     pub fn bars(&self, timeline: TimelineId) -> bool {
         self.barred.contains(&timeline) && !self.admits(timeline)
@@ -223,13 +246,11 @@ impl Catalog {
         let ownership = &self.ownership;
         let was_current = |timeline: &TimelineId| ownership.succession.contains(timeline);
         match origin {
-            StoreOrigin::Writes { timeline, .. } if ownership.admits(timeline) => Admission::Resume,
-            StoreOrigin::Writes { timeline, .. } if was_current(&timeline) && ownership.bars(timeline) => {
-                Admission::Denied
-            }
-            StoreOrigin::Writes { timeline, .. } if was_current(&timeline) => Admission::Return,
+            StoreOrigin::Writes(timeline) if ownership.admits(timeline) => Admission::Resume,
+            StoreOrigin::Writes(timeline) if was_current(&timeline) && ownership.bars(timeline) => Admission::Denied,
+            StoreOrigin::Writes(timeline) if was_current(&timeline) => Admission::Return,
             _ if ownership.awaits_new_store => Admission::Succeed,
-            StoreOrigin::Writes { timeline, .. } if ownership.bars(timeline) => Admission::Denied,
+            StoreOrigin::Writes(timeline) if ownership.bars(timeline) => Admission::Denied,
             _ if self.is_empty() => Admission::Succeed,
             StoreOrigin::Continues(timeline) if ownership.admits(timeline) => Admission::Succeed,
             StoreOrigin::Restored(timeline) if was_current(&timeline) || self.timeline(timeline).is_some() => {
@@ -257,6 +278,27 @@ impl Catalog {
             None => format!("{id}, which has no backup yet"),
         };
         (self.ownership.current.len() > 1).then(|| OwnerConflict(self.ownership.owners().map(describe).collect()))
+    }
+
+    /// `None` if one store owns the prefix, has a backup, and no other store waits for the prefix.
+    pub fn owner_fault(&self) -> Option<OwnerFault> {
+        if self.ownership.awaits_new_store {
+            return Some(OwnerFault::Vacant);
+        }
+
+        let idle_owner = self.ownership.owners().find(|owner| self.timeline(*owner).is_none());
+        let conflict = self.conflict().map(OwnerFault::Conflict);
+        conflict.or(idle_owner.map(OwnerFault::IdleOwner)).or(self.claims.applicant().map(OwnerFault::Applicant))
+    }
+
+    /// The highest point that the store of a timeline has reached: in that timeline, or in a descendant that has
+    /// replaced it.
+    pub fn end_of_lineage(&self, timeline: TimelineId) -> Option<Point> {
+        let ownership = &self.ownership;
+        let has_replaced = |owner: &TimelineId| {
+            !ownership.is_current(timeline) && ownership.ancestors(*owner).any(|ancestor| ancestor == timeline)
+        };
+        ownership.owners().filter(has_replaced).chain([timeline]).filter_map(|id| self.end_of(id)).max()
     }
 }
 

@@ -14,8 +14,8 @@ use crate::format::timeline::{RevisionTag, TimelineDescription, TimelineSecret};
 use crate::writing::read_ahead::with_read_ahead;
 use crate::{
     Admission, Bucket, BucketSettings, Catalog, Claim, Hole, Incremental, Loss, LossWatch, Moment, ObjectKind,
-    ObjectName, Ownership, Point, Pruning, RestoreRequest, StoreOrigin, StoredObject, TimelineId, TimelineKey,
-    TimelineParent,
+    ObjectName, OwnerFault, Ownership, Point, Pruning, RestoreRequest, StoreOrigin, StoredObject, TimelineId,
+    TimelineKey, TimelineParent,
 };
 
 fn timeline(nth: u32) -> TimelineId {
@@ -263,13 +263,12 @@ fn a_successor_is_current_whatever_its_clock_says_unless_its_parent_went_on() {
 #[test]
 fn only_an_owner_a_restored_or_a_forced_store_is_admitted() {
     use Admission::{Contest, Denied, Resume, Return, Succeed};
-    let writes =
-        |nth, parent: Option<u32>| StoreOrigin::Writes { timeline: timeline(nth), parent: parent.map(timeline) };
+    let writes = |nth| StoreOrigin::Writes(timeline(nth));
     let origins = [
         StoreOrigin::Unknown,
-        writes(1, None),
-        writes(2, Some(1)),
-        writes(3, Some(2)),
+        writes(1),
+        writes(2),
+        writes(3),
         StoreOrigin::Restored(timeline(1)),
         StoreOrigin::Restored(timeline(7)),
         StoreOrigin::Continues(timeline(1)),
@@ -285,6 +284,31 @@ fn only_an_owner_a_restored_or_a_forced_store_is_admitted() {
     let handed_over = after(Claim::HandOver(Some(timeline(3))));
     assert_eq!(handed_over, [Denied, Denied, Denied, Resume, Succeed, Denied, Denied, Denied]);
     assert_eq!(after(Claim::HandOver(None)), [Succeed, Denied, Denied, Succeed, Succeed, Succeed, Succeed, Succeed]);
+}
+
+#[test]
+fn a_store_that_waits_for_the_prefix_is_a_fault_until_the_owner_or_an_operator_answers() {
+    let fault = |claims: &[Claim]| claimed(&[full_snapshot(1, 10)], &[], claims).owner_fault();
+    let ask = Claim::Ask { timeline: timeline(2), resumes: None };
+
+    assert!(matches!(fault(&[ask]), Some(OwnerFault::Applicant(applicant)) if applicant == timeline(2)));
+    assert!(matches!(fault(&[ask, Claim::HandOver(None)]), Some(OwnerFault::Vacant)));
+    assert!(matches!(fault(&[ask, Claim::HandOver(Some(timeline(2)))]), Some(OwnerFault::IdleOwner(_))));
+    assert!(matches!(fault(&[ask, Claim::Contest(timeline(2))]), Some(OwnerFault::Conflict(_))));
+    let restart = Claim::Ask { timeline: timeline(3), resumes: Some(timeline(1)) };
+    for answer in [Claim::Refuse(timeline(2)), Claim::HandOver(Some(timeline(1))), restart] {
+        assert!(fault(&[ask, answer]).is_none(), "{answer:?}");
+    }
+}
+
+#[test]
+fn a_lineage_includes_a_descendant_that_has_replaced_it_and_no_rival_or_stranger() {
+    let names = [full_snapshot(1, 10), incremental(2, 2, 20), of_timeline(2, full_snapshot(90, 30))];
+    let end = |children: &[u32], claim| claimed(&names, children, &[claim]).end_of_lineage(timeline(1));
+    let hand_over = Claim::HandOver(Some(timeline(2)));
+
+    assert_eq!(end(&[2], hand_over), Some(point(90, 30)));
+    assert_eq!([end(&[], hand_over), end(&[2], Claim::Contest(timeline(2)))], [Some(point(2, 20)); 2]);
 }
 
 #[test]

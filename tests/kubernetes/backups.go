@@ -83,6 +83,7 @@ func (p *part) restoreMembers(members servers.Members, cluster, bucket string) (
 		_, err := fmt.Sscan(said, &revision)
 		p.must(err, "the restored revision")
 	}
+	p.program("", "STERNPOST_BINARY", "backup", "hand-over", bucket, "--new-store")
 	p.must(each(len(members), func(i int) error { return members[i].Run(p.ctx) }), "the start of the restored members")
 	return revision
 }

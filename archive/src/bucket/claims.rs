@@ -9,6 +9,7 @@ use super::{Bucket, ObjectSize};
 use crate::catalog::Catalog;
 use crate::error::ArchiveError;
 use crate::format::claim::{self, Claim, ClaimName};
+use crate::format::timeline::TimelineId;
 
 /// Pruning keeps this many questions and signals.
 const RECENT_KEPT: usize = 32;
@@ -34,6 +35,14 @@ impl ClaimLog {
     /// True if no store has ever claimed the prefix.
     pub fn is_empty(&self) -> bool {
         self.names.is_empty()
+    }
+
+    /// The timeline of a store that has asked for the prefix, if nobody has answered or claimed it since.
+    pub fn applicant(&self) -> Option<TimelineId> {
+        match self.names.last()?.claim {
+            Claim::Ask { timeline, resumes: None } => Some(timeline),
+            _ => None,
+        }
     }
 
     fn next_signal(&self) -> String {
@@ -90,7 +99,7 @@ impl Bucket {
     }
 
     /// Refuses the store that asked with a timeline. Errors: `Bucket`.
-    pub fn refuse(&self, log: &ClaimLog, timeline: crate::TimelineId) -> Result<(), ArchiveError> {
+    pub fn refuse(&self, log: &ClaimLog, timeline: TimelineId) -> Result<(), ArchiveError> {
         self.claim(&Catalog { claims: log.clone(), ..Catalog::default() }, Claim::Refuse(timeline))
     }
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::ops::ControlFlow;
 
+use storage::Revision;
+
 use super::directory::BucketDirectory;
 use super::{Bucket, ObjectSize};
 use crate::catalog::{Catalog, StoredObject, TimelineObjects};
@@ -76,6 +78,25 @@ impl Bucket {
             ))),
             _ => self.outline(),
         }
+    }
+
+    /// False if no object of a timeline, and no later timeline, has a revision above this one. It takes three short
+    /// listings, however long the timeline is. Errors: `Bucket`.
+    pub fn may_be_ahead_of(&self, timeline: TimelineId, revision: Revision) -> Result<bool, ArchiveError> {
+        let is_later = |folder: &String| folder.parse::<TimelineId>().is_ok_and(|other| other > timeline);
+        if self.folders(&name::root())?.iter().any(is_later)
+            || self.fulls(timeline)?.iter().any(|full_snapshot| full_snapshot.name.end.revision > revision)
+        {
+            return Ok(true);
+        }
+
+        let mut is_ahead = false;
+        let after = name::before_incrementals_to(timeline, revision.next());
+        self.list_folder(&name::incrementals_folder(timeline), Some(after), LISTED_MAX, &mut |listed| {
+            is_ahead |= ObjectName::parse(listed.path).is_some_and(|name| name.end.revision > revision);
+            Ok(if is_ahead { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        Ok(is_ahead)
     }
 
     /// All objects of a part of a timeline, given its outline. Errors: `Bucket`.

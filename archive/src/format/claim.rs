@@ -11,7 +11,7 @@
 //!
 //! | KIND | written by | meaning |
 //! |---|---|---|
-//! | `ask` | a store that starts | It will write, unless a running owner refuses within 3 s. |
+//! | `ask` | a store that starts | An owner or its successor will write, unless a running owner refuses within 3 s. Any other store waits for a hand-over. |
 //! | `refuse` | the running owner | The store that asked stays out until a hand-over. |
 //! | `begin` | a store that was not refused | Its timeline is current. |
 //! | `contest` | a former owner, or a rolled-back store | Its timeline is current too. |
@@ -28,7 +28,7 @@ const NOTHING: &str = "none";
 /// What a store or an operator declares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Claim {
-    /// A store is about to write, unless a running owner refuses.
+    /// A store wants to write. A running owner refuses it.
     Ask {
         /// The timeline that the store begins, or falls back to after a refusal.
         timeline: TimelineId,

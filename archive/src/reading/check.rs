@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 
-use storage::{Change, Environment, Key, KeyRange, KeyValue, Keyspace, Options, Revision, SnapshotFile};
+use storage::{Change, Key, KeyRange, KeyValue, Keyspace, Options, Revision, SnapshotFile};
 use twox_hash::XxHash3_128;
 
 use super::chain::Chain;
 use super::choice::{Moment, RestoreRequest};
 use super::download::{Progress, Reader, RestorePlan};
 use super::import::{KeyHash, key_hash};
+use super::nameless_fs::TemporaryStore;
 use crate::catalog::{Catalog, TimelineObjects};
 use crate::error::ArchiveError;
 use crate::format::incremental::Incremental;
@@ -91,13 +92,12 @@ fn hash_of(kv: &KeyValue) -> u64 {
 }
 
 /// Checks a timeline by reading every object. Each full snapshot must equal the previous one plus the incrementals
-/// between them. The newest state is then restored into a temporary directory, verified and compared. Errors: `Bucket`,
+/// between them. The newest state is then restored into a temporary store, verified and compared. Errors: `Bucket`,
 /// `Storage`, `Refused`.
 pub fn check_timeline(
     reader: &Reader<'_>,
     catalog: &Catalog,
     timeline: &TimelineObjects,
-    environment: &Environment,
     progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<TimelineCheck, ArchiveError> {
     let mut walk = TimelineWalk::default();
@@ -127,7 +127,7 @@ pub fn check_timeline(
 
     let mut is_outdated = false;
     if let Some(newest) = timeline.fulls().next_back() {
-        let tried = walk.try_restore(reader, catalog, timeline.id, environment);
+        let tried = walk.try_restore(reader, catalog, timeline.id);
         is_outdated = tried.is_err() && pruned.includes(&newest.name)?;
         walk.record_fault(if is_outdated { Ok(()) } else { tried })?;
     }
@@ -204,21 +204,19 @@ impl TimelineWalk {
         reader: &Reader<'_>,
         catalog: &Catalog,
         timeline: TimelineId,
-        environment: &Environment,
     ) -> Result<(), ArchiveError> {
         let choice = RestoreRequest { timeline: Some(timeline), ..RestoreRequest::default() };
         let plan = RestorePlan::of(reader.bucket, catalog, &choice)?;
         let download = reader.download_rest(catalog, &plan, self.last_full_snapshot.take(), &|_| true, &mut |_| {})?;
-        let temp_dir = reader.temporary_directory()?;
-        let dir = temp_dir.path().join("data");
+        let TemporaryStore { dir, environment } = TemporaryStore::on(reader.scratch);
         let restored =
-            download.restore(&dir, 0, environment, &mut |_| {}).map_err(|error| reader.blame_scratch(error))?;
+            download.restore(&dir, 0, &environment, &mut |_| {}).map_err(|error| reader.blame_scratch(error))?;
         let mut options = Options::for_directory(environment.fs.as_ref(), &dir);
         options.ballast_bytes = 0;
         options.quota_bytes = None;
         options.caches_values = false;
         let keyspace =
-            Keyspace::open(&dir, options, environment.clone()).map_err(|error| reader.blame_scratch(error.into()))?;
+            Keyspace::open(&dir, options, environment).map_err(|error| reader.blame_scratch(error.into()))?;
         keyspace.verify()?;
         let found = KeySums::total_of(&keyspace, restored.revision)?;
         keyspace.close()?;

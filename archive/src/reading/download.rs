@@ -2,15 +2,12 @@
 //!
 //! The temporary files have no name, so not even a kill leaves decrypted data behind.
 
-use std::fs::Permissions;
 use std::io::{self, Read, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use storage::SnapshotFile;
 use storage::fs::{File as _, FileSystem, RealFs};
-use tempfile::TempDir;
 
 use super::chain::Chain;
 use super::choice::{Moment, RestoreRequest, Route};
@@ -352,14 +349,7 @@ impl Reader<'_> {
         IncrementalDownloads::new(self.bucket, self.identities, incrementals.into_iter().copied().collect())
     }
 
-    /// A directory in `scratch` that only this user can enter. Errors: `Refused`.
-    pub fn temporary_directory(&self) -> Result<TempDir, ArchiveError> {
-        let mut builder = tempfile::Builder::new();
-        builder.prefix("sternpost-").permissions(Permissions::from_mode(0o700));
-        builder.tempdir_in(self.scratch).map_err(|error| self.scratch_failure(&error))
-    }
-
-    /// Adds the directory and the next step to the error of a restore into `temporary_directory`, if its disk failed.
+    /// Adds the directory and the next step to the error of a restore into a temporary store, if its disk failed.
     pub fn blame_scratch(&self, error: ArchiveError) -> ArchiveError {
         match error {
             ArchiveError::Storage(error @ (storage::Error::Io { .. } | storage::Error::NoSpace)) => {

@@ -5,5 +5,6 @@ pub(crate) mod check;
 pub(crate) mod choice;
 pub(crate) mod download;
 pub(crate) mod import;
+pub(crate) mod nameless_fs;
 mod packed;
 mod prefetch;

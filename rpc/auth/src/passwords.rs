@@ -41,6 +41,12 @@ impl Passwords {
         .await
     }
 
+    /// True if this is a hash of the password. It does not wait behind logins.
+    pub async fn matches(hash: PasswordHash, password: String) -> Result<bool, Status> {
+        let verify = move || str::from_utf8(&hash.0).is_ok_and(|hash| bcrypt::verify(&password, hash).unwrap_or(false));
+        run_blocking(&HASHING, move || Ok(verify())).await
+    }
+
     /// A token for the user, if the password is right.
     pub async fn log_in(
         self,

@@ -1,4 +1,4 @@
-//! The password that the user `root` of a new store gets.
+//! The password that a start gives the user `root`.
 
 use std::fmt;
 

@@ -62,6 +62,7 @@ pub use running::admission::MemberAdmission;
 pub use running::growth::{Growth, Inheritance};
 pub use running::node::Node;
 pub use running::roll_call::{Attendee, Presence};
+pub use running::set_aside::SetAsideFolder;
 pub use running::single::SingleNode;
 pub use running::traffic_reports::TrafficReport;
 pub use settings::{MemberEntry, MemberSettings, NodeFlags, PeerTrust};

@@ -25,6 +25,8 @@ pub struct ServiceConfig {
     pub quota_bytes: i64,
     /// How long compacted versions are kept; `None` if they are not.
     pub history_retention: Option<Duration>,
+    /// `--auto-compaction-retention` is set.
+    pub compacts_automatically: bool,
     /// Budgets, backup and metrics.
     pub state: Arc<ServerState>,
     /// Issues tokens and finds their callers.

@@ -160,7 +160,10 @@ impl Maintenance for MaintenanceService {
         self.context.config.state.backup.release_below(self.context.keyspace.status().compacted).await;
         let defragmented =
             defragment::defragment(&self.context.keyspace, &self.context.config.state.metrics, "asked for").await;
-        defragmented.map_err(|error| call.write_failure(&error))?;
+        let remains = defragmented.map_err(|error| call.write_failure(&error))?;
+        if !remains.is_empty() {
+            return Err(status::defragmented_in_part(&remains));
+        }
         // Like etcd's, this answer has no header.
         Ok(Response::new(pb::DefragmentResponse::default()))
     }

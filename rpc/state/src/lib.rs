@@ -9,6 +9,7 @@
 //! - `errors`: the errors of requests that need an operator, and the corruption that was found.
 //! - `metrics`: the figures for Prometheus.
 //! - `backup`: the settings and the state of the backup in a bucket.
+//! - `file_id`: tells a file from its copies.
 //! - `traffic`: a sample of the requests, and the open watches, by key and client.
 //! - `registry`: the parts of keys, above all of those that Kubernetes writes.
 
@@ -16,6 +17,7 @@
 
 pub mod backup;
 pub mod errors;
+pub mod file_id;
 pub mod metrics;
 pub mod registry;
 pub mod state;

@@ -1,27 +1,34 @@
 //! Defragments the database file on request, and logs and counts every defragmentation.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use rpc_net::threads::on_own_thread;
 use rpc_state::metrics::Metrics;
 use storage::{Error, Keyspace, Shrunk};
-use tokio::time::Instant;
+use tokio::sync::Semaphore;
 use tracing::{info, warn};
 
-/// Defragments the file and logs the result. Dropping the future does not cancel the defragmentation.
-pub async fn defragment(keyspace: &Keyspace, metrics: &Arc<Metrics>, reason: &'static str) -> Result<Shrunk, Error> {
+static DEFRAGMENTING: Semaphore = Semaphore::const_new(1);
+
+/// Defragments the file and logs the result. It replaces the WAL too, which has the values that compactions have dropped.
+/// Returns the files that may still have them. Dropping the future does not cancel work that has begun.
+pub async fn defragment(
+    keyspace: &Keyspace,
+    metrics: &Arc<Metrics>,
+    reason: &'static str,
+) -> Result<Vec<String>, Error> {
     let keyspace = keyspace.clone();
     let metrics = Arc::clone(metrics);
-    let task = tokio::spawn(async move {
+    let work = move || {
         let begun = Instant::now();
         record_begun(&metrics, reason, keyspace.status().db_bytes);
-        let result = keyspace.defragment().await;
-        record_ended(&metrics, &result, begun.elapsed());
+        let erasure = keyspace.erase_forgotten();
+        record_ended(&metrics, &erasure.rewritten, begun.elapsed());
         metrics.space.record_defragmentation();
-        result
-    });
-    // The task is lost only while the runtime shuts down.
-    task.await.unwrap_or(Err(Error::Stopped))
+        erasure.rewritten.map(|_| erasure.remains.iter().map(ToString::to_string).collect())
+    };
+    on_own_thread(&DEFRAGMENTING, work).await.map_err(|error| Error::io("start a thread", &error))?
 }
 
 pub(crate) fn record_begun(metrics: &Metrics, reason: &'static str, bytes: u64) {

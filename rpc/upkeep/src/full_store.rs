@@ -102,15 +102,12 @@ impl Fullness {
             }
             other => other,
         };
+        let compacts_early = run_paced(keyspace, move |keyspace| early.applies_to(keyspace)).await == Ok(true);
         match cause {
             // The server frees those by itself.
-            Ok(FullCause::Revisions)
-                if !refuses && run_paced(keyspace, move |keyspace| early.applies_to(keyspace)).await == Ok(true) =>
-            {
-                metrics.space.set_full_store(None);
-            }
+            Ok(FullCause::Revisions) if !refuses && compacts_early => metrics.space.set_full_store(None),
             Ok(cause) => {
-                let full_store = FullStore { by_volume: space.limit.by_volume, cause, compacted };
+                let full_store = FullStore { by_volume: space.limit.by_volume, cause, compacted, compacts_early };
                 if is_first_refusal || has_other_subject(&full_store, metrics) {
                     log(&full_store, refused);
                 }

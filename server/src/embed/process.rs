@@ -189,6 +189,8 @@ async fn start(mut settings: Settings, host: &Host) -> Result<(ServingNode, Stri
         OpeningError::Storage(storage::Error::Locked { .. }) => StartError::Locked(cannot_open(&error).to_string()),
         _ => cannot_open(&error),
     })?;
+    let arrival = node.arrive(settings.advertise_client_urls.clone());
+    opening::check_backup_around(arrival, &node, &settings, &state).await.map_err(|error| cannot_open(&error))?;
 
     tokio::spawn(LoadedCertificates::log_expiries(Arc::downgrade(&state.metrics.certificates)));
     let tls = ClientTls::new(settings.tls.clone(), &state.metrics.certificates);

@@ -7,8 +7,10 @@ use archive::{Bucket, BucketSettings, Identities, Recipients};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use rpc_state::backup::{BackupSettings, bucket_settings};
+use storage::shell::quoted;
 
 use super::grammar::Given;
+use super::overridden::Overridden;
 use super::settings::{count, duration};
 use super::table::EFFECTIVE;
 use super::tls::{is_given, list};
@@ -22,6 +24,12 @@ pub(super) fn drop_shared_variables(given: &mut Given, typed: &Given) {
     if given.get("backup-to").is_none_or(String::is_empty) {
         given.retain(|name, _| typed.contains_key(name) || !SHARED_WITH_COMMANDS.contains(&name.as_str()));
     }
+}
+
+/// True for one of those variables beside the configuration file of a server without a backup.
+pub(super) fn is_for_commands(setting: &Overridden, given: &Given) -> bool {
+    let is_variable = !setting.source.starts_with('-');
+    is_variable && SHARED_WITH_COMMANDS.contains(&setting.flag.as_str()) && !given.contains_key("backup-to")
 }
 
 /// A warning if `--no-backup` overrides a destination.
@@ -63,7 +71,10 @@ pub(super) fn settings(matches: &ArgMatches) -> Result<Option<BackupSettings>, S
     let keep = Some(duration(matches, "backup-keep")).filter(|keep| !keep.is_zero());
     let keys = recipients.as_ref().map_or(0, Recipients::fingerprint);
     let times = [interval, full_interval, keep.unwrap_or_default()].map(|time| time.as_secs());
+    let shared_flags =
+        SHARED_WITH_COMMANDS.iter().filter_map(|name| Some(format!(" --{name} {}", quoted(text(name)?))));
     Ok(Some(BackupSettings {
+        command_arguments: format!("{}{}", quoted(bucket.to_string()), shared_flags.collect::<String>()),
         fingerprint: crc32c::crc32c(format!("{bucket} {keys} {times:?}").as_bytes()),
         restores_with: identities(matches, recipients.as_ref())?,
         lag_bytes_max: count(matches, "backup-max-lag-bytes"),

@@ -1,5 +1,7 @@
 //! `sternpost check-migration`: reads etcd's flags as the server would, and prints what stands in a migration's way.
 
+use archive::Catalog;
+use rpc_state::backup::BackupSettings;
 use tools_cli::{Stop, check_migration};
 use tools_migrate::{Finding, MigrationCheck, Severity, Topic};
 
@@ -23,6 +25,7 @@ fn check(Survey { settings, member, obstacles }: Survey) -> Stop {
     let mut findings: Vec<Finding> = obstacles.lines().map(|line| Topic::Flags.obstacle(line)).collect();
     findings.extend(settings.tls.as_ref().and_then(|tls| tls.check().err()).map(|why| Topic::Flags.obstacle(why)));
     findings.extend(settings.warnings.iter().map(|warning| Topic::Flags.warning(warning)));
+    findings.extend(settings.backup.as_ref().and_then(owned_backup));
 
     let dir = &settings.data_dir;
     let check = MigrationCheck { dir, flags: &settings.node, adoption: &settings.adoption, options: &settings.storage };
@@ -43,4 +46,17 @@ fn check(Survey { settings, member, obstacles }: Survey) -> Stop {
     // The refusal gives the exit code.
     let _ = table.report();
     obstacles.into_usage_error().unwrap_or(refusal)
+}
+
+/// The migrated store is new to its backup, and would be refused when etcd has already stopped.
+fn owned_backup(backup: &BackupSettings) -> Option<Finding> {
+    match backup.bucket.outline().map(Catalog::without_empty_objects) {
+        Ok(catalog) if catalog.takes_new_store() => None,
+        Ok(catalog) => Some(Topic::Flags.obstacle(format!(
+            "{}; give another --backup-to, or run `{}`",
+            backup.owner_text(&catalog),
+            backup.hand_over_command(None)
+        ))),
+        Err(error) => Some(Topic::Flags.warning(format!("cannot tell who owns the backup: {error}"))),
+    }
 }

@@ -4,6 +4,7 @@ use tools_cli::Stop;
 
 use super::grammar::{Given, lookup};
 use super::obstacles::Obstacles;
+use super::overridden::Overridden;
 use super::{root_password, unknown_key};
 
 const PREFIX: &str = "ETCD_";
@@ -20,27 +21,52 @@ pub(super) fn is_ours(variable: &str) -> bool {
 /// Adds the variables to the command line's flags. Returns a warning about `ETCD_` variables that name no flag, and
 /// refuses one that may hide a vital flag. An empty variable counts as unset.
 pub(super) fn merge(given: &mut Given, variables: &[(String, String)], obstacles: &mut Obstacles) -> Option<String> {
-    let mut unknown = Vec::new();
     let mut found = Given::new();
-    for (variable, value) in variables.iter().filter(|(_, value)| !value.is_empty()) {
-        let Some(flag) = flag_of(variable) else { continue };
-        match lookup(&flag) {
-            Some((name, _)) if name != "version" && given.contains_key(name) => obstacles.add(conflict(variable, name)),
-            Some((name, _)) if name != "version" => drop(found.insert(name.to_owned(), value.clone())),
-            _ => unknown.push((variable.as_str(), flag, value)),
+    for Overridden { source, flag, value } in known(variables) {
+        if given.contains_key(&flag) {
+            obstacles.add(conflict(&source, &flag));
+        } else {
+            found.insert(flag, value);
         }
     }
     given.append(&mut found);
 
-    unknown.sort();
-    for (variable, flag, value) in &unknown {
-        if let Some(meant) = unknown_key::hidden_by_variable(flag, value, given) {
+    refuse_misspelt(given, variables, obstacles);
+    let names: Vec<&str> = unknown(variables).into_iter().map(|(variable, ..)| variable).collect();
+    (!names.is_empty()).then(|| format!("environment variables that name no flag: {}", names.join(", ")))
+}
+
+/// Refuses the unknown variables that may hide a vital flag which `given` lacks.
+pub(super) fn refuse_misspelt(given: &Given, variables: &[(String, String)], obstacles: &mut Obstacles) {
+    for (variable, flag, value) in unknown(variables) {
+        if let Some(meant) = unknown_key::hidden_by_variable(&flag, value, given) {
             let meant = format!("{PREFIX}{}", meant.replace('-', "_").to_ascii_uppercase());
             obstacles.refuse(unknown_key::variable_refusal(variable, &meant));
         }
     }
-    let names: Vec<&str> = unknown.iter().map(|(variable, ..)| *variable).collect();
-    (!names.is_empty()).then(|| format!("environment variables that name no flag: {}", names.join(", ")))
+}
+
+/// The variables that are set, and name a flag.
+fn known(variables: &[(String, String)]) -> impl Iterator<Item = Overridden> {
+    variables.iter().filter(|(_, value)| !value.is_empty()).filter_map(|(variable, value)| {
+        let flag = known_flag(&flag_of(variable)?)?.to_owned();
+        Some(Overridden { source: variable.clone(), flag, value: value.clone() })
+    })
+}
+
+/// The other `ETCD_` variables that are set, sorted, each with its name as a flag and its value.
+fn unknown(variables: &[(String, String)]) -> Vec<(&str, String, &str)> {
+    let set = variables.iter().filter(|(_, value)| !value.is_empty());
+    let mut unknown: Vec<_> =
+        set.filter_map(|(variable, value)| Some((variable.as_str(), flag_of(variable)?, value.as_str()))).collect();
+    unknown.retain(|(_, flag, _)| known_flag(flag).is_none());
+    unknown.sort();
+    unknown
+}
+
+/// `ETCD_VERSION` belongs to other programs.
+fn known_flag(flag: &str) -> Option<&str> {
+    lookup(flag).map(|(name, _)| name).filter(|name| *name != "version")
 }
 
 /// Adds the flag that an image sets, unless it is given.
@@ -57,13 +83,14 @@ pub(super) fn configuration_file(given: &Given, variables: &[(String, String)]) 
     named.filter(|path| !path.is_empty()).cloned()
 }
 
-/// A warning about the flags and variables that a configuration file overrides.
-pub(super) fn ignored(given: &Given, variables: &[(String, String)], file: &str) -> Option<String> {
-    let flags = given.keys().filter(|name| *name != CONFIG_FILE).map(|name| format!("--{name}"));
-    let set = variables.iter().filter(|(name, value)| name != "ETCD_CONFIG_FILE" && !value.is_empty());
-    let set = set.filter(|(name, _)| flag_of(name).is_some_and(|flag| lookup(&flag).is_some()));
-    let all: Vec<String> = flags.chain(set.map(|(name, _)| name.clone())).collect();
-    (!all.is_empty()).then(|| format!("ignored beside the configuration file {file}: {}", all.join(", ")))
+/// The flags and the variables beside a configuration file.
+pub(super) fn beside_file(typed: &Given, variables: &[(String, String)]) -> Vec<Overridden> {
+    let flags = typed.iter().map(|(flag, value)| Overridden {
+        source: format!("--{flag}"),
+        flag: flag.clone(),
+        value: value.clone(),
+    });
+    flags.chain(known(variables)).filter(|setting| setting.flag != CONFIG_FILE).collect()
 }
 
 /// The flag that a variable stands for, if it is one of ours.

@@ -1,12 +1,15 @@
-//! `--config-file`: YAML or JSON with flag names as keys. Other flags and variables are then ignored.
+//! `--config-file`: YAML or JSON with flag names as keys. It replaces the other flags and the variables.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
-use serde::Deserialize;
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_saphyr::DuplicateKeyPolicy;
 
 use super::grammar::{Given, lookup};
 use super::ignored;
+use super::overridden::Overridden;
 use super::table::Kind;
 use super::unknown_key::{KeyVerdict, UnknownKey, refusal, typing_errors};
 
@@ -21,7 +24,7 @@ enum Value {
     Number(f64),
     Text(String),
     List(Vec<Value>),
-    Block(BTreeMap<String, Value>),
+    Block(Entries),
 }
 
 /// Stands for the flag of a key that means nothing here.
@@ -80,10 +83,42 @@ pub(super) struct FileContents {
     pub(super) warnings: Vec<String>,
     /// Each of them stops the start.
     pub(super) faults: Vec<String>,
+    /// The values that a later key of the same name has replaced.
+    pub(super) repeated: Vec<Overridden>,
     unknown: Vec<UnknownKey>,
 }
 
-type Entries = BTreeMap<String, Value>;
+/// The keys of one block.
+#[derive(Debug, Default)]
+struct Entries {
+    /// Sorted.
+    last: BTreeMap<String, Value>,
+    /// The earlier entries of repeated keys.
+    replaced: Vec<(String, Value)>,
+}
+
+impl<'de> Deserialize<'de> for Entries {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Entries, D::Error> {
+        deserializer.deserialize_map(Entries::default())
+    }
+}
+
+impl<'de> Visitor<'de> for Entries {
+    type Value = Entries;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("keys and values")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Entries, A::Error> {
+        while let Some((key, value)) = map.next_entry::<String, Value>()? {
+            if let Some(earlier) = self.last.insert(key.clone(), value) {
+                self.replaced.push((key, earlier));
+            }
+        }
+        Ok(self)
+    }
+}
 
 /// Parses a file. The error is one line, and means that the file is no YAML with keys.
 pub(super) fn parse(text: &str) -> Result<FileContents, String> {
@@ -95,9 +130,7 @@ pub(super) fn parse(text: &str) -> Result<FileContents, String> {
         contents.warnings.push(format!("{duplicate}; the last one counts, as in etcd"));
     }
 
-    for (key, value) in top {
-        contents.add_top(&key.to_ascii_lowercase(), value);
-    }
+    contents.add_entries(top, FileContents::add_top);
     for key in std::mem::take(&mut contents.unknown) {
         match key.verdict(&contents.given) {
             KeyVerdict::Warning(line) => contents.warnings.push(line),
@@ -128,7 +161,24 @@ fn read(text: &str, duplicate_keys: DuplicateKeyPolicy) -> Result<Entries, Strin
 }
 
 impl FileContents {
-    /// Keys are in lower case, because etcd matches them in any case.
+    /// `add` gets the keys in lower case, because etcd matches them in any case.
+    fn add_entries(&mut self, entries: Entries, add: impl Fn(&mut FileContents, &str, Value)) {
+        for (key, value) in entries.last {
+            add(self, &key.to_ascii_lowercase(), value);
+        }
+
+        for (key, value) in entries.replaced {
+            let mut earlier = FileContents::default();
+            add(&mut earlier, &key.to_ascii_lowercase(), value);
+            self.repeated.append(&mut earlier.repeated);
+            self.repeated.extend(earlier.given.into_iter().map(|(flag, value)| Overridden {
+                source: format!("--{flag} from the repeated key {}", key.escape_debug()),
+                flag,
+                value,
+            }));
+        }
+    }
+
     fn add_top(&mut self, key: &str, value: Value) {
         let block = BLOCKS.iter().find(|(block, _)| *block == key);
         let is_flag = lookup(key).is_some_and(|(name, _)| !["version", "config-file"].contains(&name));
@@ -142,14 +192,11 @@ impl FileContents {
     }
 
     fn add_block(&mut self, block_path: &str, flags: &'static [(&str, &str)], entries: Entries) {
-        for (key, value) in entries {
-            let key = key.to_ascii_lowercase();
-            match flags.iter().find(|(known, _)| *known == key) {
-                Some((_, NO_FLAG)) => {}
-                Some((_, flag)) => self.set(&format!("{block_path}{key}"), flag, value),
-                None => self.add_unknown(block_path, &key, flags, value),
-            }
-        }
+        self.add_entries(entries, |contents, key, value| match flags.iter().find(|(known, _)| *known == key) {
+            Some((_, NO_FLAG)) => {}
+            Some((_, flag)) => contents.set(&format!("{block_path}{key}"), flag, value),
+            None => contents.add_unknown(block_path, key, flags, value),
+        });
     }
 
     /// The keys of an unknown block count one by one, so a misspelled block cannot hide a vital setting.

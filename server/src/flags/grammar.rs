@@ -167,12 +167,9 @@ pub(super) fn command() -> Command {
                 .action(ArgAction::SetTrue)
                 .help("Print the versions of the program and of the API"),
         )
-        .arg(
-            Arg::new("config-file")
-                .long("config-file")
-                .value_name("FILE")
-                .help("Read all settings from this YAML file, and ignore other flags and environment variables"),
-        )
+        .arg(Arg::new("config-file").long("config-file").value_name("FILE").help(
+            "Read the settings from this YAML file; a vital flag or variable that differs from it stops the start",
+        ))
         .args(foreign.map(|name| Arg::new(name).long(name).hide(true).action(ArgAction::Set)))
 }
 

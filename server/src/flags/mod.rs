@@ -3,7 +3,7 @@
 //! 1. `grammar.rs` splits the command line. `table.rs` lists the flags that have an effect, and `ignored.rs` lists
 //!    etcd's other flags.
 //! 2. `environment.rs` adds the `ETCD_` variables. With `--config-file`, the keys of that file (`file.rs`) replace the
-//!    flags and the variables instead.
+//!    flags and the variables instead, and `overridden.rs` checks what is lost by that.
 //! 3. `settings.rs` checks the values and builds the `Settings`, with one file per subject, such as `tls.rs`.
 //!
 //! `obstacles.rs` collects the errors on the way, so that one run reports them all.
@@ -24,6 +24,7 @@ mod log;
 mod manual;
 mod members;
 mod obstacles;
+mod overridden;
 #[cfg(test)]
 mod reference_tests;
 mod root_password;
@@ -47,6 +48,7 @@ use tools_cli::Stop;
 use grammar::Given;
 pub(crate) use log::{LogFormat, LogSettings};
 use obstacles::Obstacles;
+use overridden::Overridden;
 pub(crate) use settings::Settings;
 
 /// The command line of this process, without the program's name.
@@ -105,17 +107,25 @@ fn survey(
 
     let file = environment::configuration_file(&given, variables);
     let mut warnings = Vec::new();
+    let mut overridden = Vec::new();
     if let Some(file) = &file {
         // Ignored flags must still be valid.
         grammar::check(&given, None, &mut obstacles);
-        // etcd's own file cannot have this flag.
-        let adoption = given.remove_entry("adopt-etcd-data");
-        warnings.extend(environment::ignored(&given, variables, file));
-        given = match read_file(file, &mut warnings, &mut obstacles) {
-            Ok(given) => given,
+        let mut beside = environment::beside_file(&given, variables);
+        let applied: Vec<_> = beside.extract_if(.., |setting| setting.applies_beside_file()).collect();
+        if !beside.is_empty() {
+            let sources: Vec<_> = beside.iter().map(|setting| setting.source.as_str()).collect();
+            warnings.push(format!("ignored beside the configuration file {file}: {}", sources.join(", ")));
+        }
+
+        (given, overridden) = match read_file(file, &mut warnings, &mut obstacles) {
+            Ok(read) => read,
             Err(unreadable) => return Err(obstacles.into_usage_error().unwrap_or(unreadable)),
         };
-        given.extend(adoption);
+        given.extend(applied.into_iter().map(|setting| (setting.flag, setting.value)));
+        beside.retain(|setting| !backup::is_for_commands(setting, &given));
+        overridden.append(&mut beside);
+        environment::refuse_misspelt(&given, variables, &mut obstacles);
     } else {
         let typed = given.clone();
         warnings.extend(environment::merge(&mut given, variables, &mut obstacles));
@@ -134,6 +144,9 @@ fn survey(
     settings.adoption.is_typed = is_adoption_typed;
     settings.root_password = obstacles.record(root_password::read(variables)).flatten();
     check_no_discovery(&given, &settings.data_dir, &mut obstacles);
+    if let Some(file) = &file {
+        overridden::check(&overridden, &given, &settings.data_dir, file, &mut obstacles);
+    }
     Ok(Survey { settings, member, obstacles })
 }
 
@@ -145,7 +158,12 @@ fn version() -> String {
     if as_etcd { format!("{etcd}\n{own}") } else { format!("{own}\n{etcd}") }
 }
 
-fn read_file(path: &str, warnings: &mut Vec<String>, obstacles: &mut Obstacles) -> Result<Given, Stop> {
+/// Also returns the values that a repeated key has replaced.
+fn read_file(
+    path: &str,
+    warnings: &mut Vec<String>,
+    obstacles: &mut Obstacles,
+) -> Result<(Given, Vec<Overridden>), Stop> {
     let text = text::TypedFile::read(path.as_ref())
         .and_then(|file| file.text())
         .map_err(|error| Stop::refused(format_args!("cannot read the configuration file {path}: {error}")))?;
@@ -154,7 +172,7 @@ fn read_file(path: &str, warnings: &mut Vec<String>, obstacles: &mut Obstacles) 
 
     warnings.extend(contents.warnings.iter().map(in_file));
     contents.faults.iter().for_each(|fault| obstacles.refuse(in_file(fault)));
-    Ok(contents.given)
+    Ok((contents.given, contents.repeated))
 }
 
 /// The flags given that mean nothing here; refuses those that must not be ignored.

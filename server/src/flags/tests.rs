@@ -431,8 +431,8 @@ fn a_configuration_file_counts_alone() {
     assert_eq!(settings.without_effect, ["--snapshot-count"]);
     assert!(settings.warnings.is_empty());
     let variables =
-        [("ETCD_CONFIG_FILE", path.as_str()), ("ETCD_NAME", "c"), ("ETCD_OTHER", "d"), ("ETCD_DATA_DIR", "")];
-    let settings = read("--name=b --max-txn-ops 7", &variables).expect("what does not count cannot contradict");
+        [("ETCD_CONFIG_FILE", path.as_str()), ("ETCD_NAME", "a"), ("ETCD_OTHER", "d"), ("ETCD_DATA_DIR", "")];
+    let settings = read("--name=a --max-txn-ops 7", &variables).expect("no vital setting is lost");
     assert_eq!((settings.name.as_str(), settings.max_txn_ops), ("a", 128));
     let ignored = format!("ignored beside the configuration file {path}: --max-txn-ops, --name, ETCD_NAME");
     assert_eq!(settings.warnings, [ignored]);
@@ -440,6 +440,58 @@ fn a_configuration_file_counts_alone() {
     let both = read(&format!("--config-file={other}"), &[("ETCD_CONFIG_FILE", path.as_str())]);
     assert_eq!(both.expect("the flag goes first").name, "o");
     assert_eq!(read("--config-file=", &[("ETCD_CONFIG_FILE", "")]).expect("not set").name, "default");
+}
+
+#[test]
+fn a_vital_setting_beside_a_file_stops_the_start_unless_it_is_in_force() {
+    let (_file, path) = file("name: a\ndata-dir: /d\ncors: [b, a]\nhistory-retention: 1h\n");
+    let beside = |flags: &str| format!("--config-file={path} {flags}");
+    for flag in ["--name=b", "--data-dir=/e", "--client-cert-auth", "--force-new-cluster", "--backup-to=file:///b"] {
+        let name = flag.split('=').next().expect("a name");
+        check_refused(&beside(flag), &[], &format!("{name} would have no effect, because the configuration file"));
+    }
+    check_refused(&beside(""), &[("ETCD_TRUSTED_CA_FILE", "/ca")], "ETCD_TRUSTED_CA_FILE would have no effect");
+    check_refused(&beside(""), &[("ETCD_CLIENT_CERT_AUHT", "true")], "is not safe to ignore");
+
+    let same =
+        "--name=a --data-dir=/d/ --cors=a,b --history-retention=60m --client-cert-auth=0 --cert-file= --log-level=warn";
+    read(&beside(same), &[("ETCD_NAME", "a"), ("ETCD_BACKUP_REGION", "far-1")]).expect("nothing vital differs");
+}
+
+#[test]
+fn the_flags_that_the_manual_adds_act_beside_a_file() {
+    let (_file, path) = file("initial-cluster-state: new\nbackup-to: file:///b\nbackup-unencrypted: true\n");
+    let typed = accepted(&format!("--config-file={path} --no-backup --initial-cluster-state=existing"));
+    let variables = [("ETCD_NO_BACKUP", "true"), ("ETCD_INITIAL_CLUSTER_STATE", "existing")];
+    let set = read(&format!("--config-file={path}"), &variables).expect("they act");
+
+    for settings in [typed, set] {
+        assert!(settings.backup.is_none() && settings.wants_no_backup && settings.node.must_exist);
+    }
+}
+
+#[test]
+fn a_repeated_key_stops_the_start_if_it_drops_a_vital_value() {
+    let block = "peer-transport-security";
+    for (text, lost) in [
+        ("name: a\nname: b\n".to_owned(), Some("--name")),
+        ("name: a\nname: b\nname: a\n".to_owned(), Some("--name")),
+        ("data-dir: /d\ndata-dir:\n".to_owned(), Some("--data-dir")),
+        (r#"{"ui-write": false, "ui-write": true}"#.to_owned(), Some("--ui-write")),
+        (format!("{block}: {{allowed-cn: a}}\n{block}: {{auto-tls: true}}\n"), Some("--peer-cert-allowed-cn")),
+        (format!("{block}: {{auto-tls: true, auto-tls: false}}\n"), Some("--peer-auto-tls")),
+        (format!("{block}: {{auto-tls: false}}\n{block}: {{}}\n"), None),
+        ("name: a\nname: a\nlog-level: warn\nlog-level: info\n".to_owned(), None),
+        ("<<: {name: a}\nname: b\n".to_owned(), None),
+    ] {
+        let (_file, path) = file(&text);
+        match lost {
+            Some(flag) => {
+                check_refused(&format!("--config-file={path}"), &[], &format!("{flag} from the repeated key"))
+            }
+            None => drop(accepted(&format!("--config-file={path}"))),
+        }
+    }
 }
 
 #[test]

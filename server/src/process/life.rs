@@ -154,11 +154,16 @@ impl BoundServer {
             let node = opened.map_err(|error| NoStart::of(error, settings, None))?;
             let tls = tls.load().map_err(NoStart::Refused)?;
             let wired = WiredNode::new(node, settings, state);
-            startup_server.learn(Node::clone(&wired.node), wired.services.clone());
-            let arrived = wired.node.arrive(settings.advertise_client_urls.clone()).await;
+            let arrival = async {
+                startup_server.learn(Node::clone(&wired.node), wired.services.clone());
+                wired.node.arrive(settings.advertise_client_urls.clone()).await
+            };
+            let arrived = opening::check_backup_around(arrival, &wired.node, settings, state).await;
             arrived.map_err(|error| NoStart::of(error, settings, Some(&wired.node)))?;
             if let Some(password) = &settings.root_password {
-                root_user::provide(&wired.node, password, settings.passwords).await.map_err(NoStart::Refused)?;
+                let provided =
+                    root_user::provide(&wired.node, &settings.store_dir(), password, settings.passwords).await;
+                provided.map_err(|why| NoStart::Refused(format!("cannot apply ETCD_ROOT_PASSWORD: {why}")))?;
             }
             Ok((wired, tls))
         };

@@ -8,6 +8,7 @@ use cluster::{MemberRow, Publication};
 use rpc_members::{BackupSource, Inheritance, KeysHash, Node, Opening, Start, StartError, StartProgress, StartStage};
 use rpc_services::hash_kv;
 use rpc_state::state::ServerState;
+use rpc_upkeep::backup::StartCheck;
 use storage::{Environment, Keyspace, ToTheEnd};
 use tracing::info;
 
@@ -64,6 +65,19 @@ pub(crate) async fn open(
         Ok(node)
     });
     opened.await.map_err(|panic| StartError::Refused(format!("a fault, or damage to the database file: {panic}")))?
+}
+
+/// Runs `arrival`, in which the node catches up and ends a recovery, between the two comparisons with its backup.
+pub(crate) async fn check_backup_around(
+    arrival: impl Future<Output = Result<(), StartError>>,
+    node: &Node,
+    settings: &Settings,
+    state: &ServerState,
+) -> Result<(), StartError> {
+    let Some(backup) = &settings.backup else { return arrival.await };
+    let check = StartCheck::of_owner(node, backup, &settings.store_dir(), &state.backup).await?;
+    arrival.await?;
+    check.of_revisions().await
 }
 
 fn own_row(settings: &Settings) -> MemberRow {

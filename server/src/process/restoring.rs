@@ -5,7 +5,7 @@ use std::path::Path;
 use archive::{Progress, RestoreRequest};
 use rpc_members::{BackupSource, Opening, StartError, StartStage};
 use rpc_state::backup::BackupSettings;
-use storage::shell::{quoted, quoted_path};
+use storage::shell::quoted_path;
 use tools_cli::backup::bump::Bump;
 use tools_cli::backup::restore::{DirectoryRestore, RESTART_CONTROLLERS};
 use tracing::{info, warn};
@@ -28,7 +28,7 @@ impl BackupSource for BucketBackup {
         let bucket =
             &bucket.clone().patient(|error| warn!(%error, "--restore-if-missing: trying again for three minutes"));
         let catalog = bucket.outline_for_reading().map_err(|error| refused(&error))?;
-        if catalog.takes_new_store() {
+        if catalog.is_empty() {
             warn!(from = %bucket, "--restore-if-missing: there is no backup yet, so a new, empty store begins");
             return Ok(());
         }
@@ -54,14 +54,15 @@ impl BackupSource for BucketBackup {
         let listed = bucket.outline();
         let catalog =
             listed.inspect_err(|error| warn!(%error, "cannot tell whether this new store has a backup to restore"));
-        let url = quoted(bucket.to_string());
         (!catalog.ok()?.without_empty_objects().takes_new_store()).then(|| {
             format!(
                 "it holds no data, and {bucket} has the backup of a store; is the volume mounted? \
-             To restore that store, run `sternpost backup restore {url} --data-dir {}`, with your \
-             --identity and --backup-endpoint, and on a member its --name and --initial-cluster. \
-             To begin an empty one, give another --backup-to, or run `sternpost backup hand-over {url} --new-store`",
-                quoted_path(dir)
+                 To restore that store, run `sternpost backup restore {} --data-dir {}`, with your \
+                 --identity, and on a member its --name and --initial-cluster. \
+                 To begin an empty one, give --no-backup or another --backup-to, or run `{}`",
+                self.0.command_arguments,
+                quoted_path(dir),
+                self.0.hand_over_command(None)
             )
         })
     }

@@ -81,6 +81,7 @@ impl WiredNode {
         if let Some(interval) = settings.scrub_interval {
             tokio::spawn(scrub::run(keyspace.clone(), interval, Arc::clone(&state.metrics), stop.subscribe()));
         }
+        state.backup.change(|backup| backup.has_served = true);
         super::stopped_backup::report(settings, state);
         if let Some(file) = settings.backup.as_ref().and_then(|backup| backup.ca_file.as_ref()) {
             state.metrics.certificates.add_backup_ca(file);

@@ -1,6 +1,6 @@
 //! Notices a store that had a continuous backup, and starts without one.
 
-use rpc_state::backup::timeline_file::{self, TimelineRecord};
+use rpc_state::backup::timeline_file;
 use rpc_state::state::ServerState;
 use tracing::warn;
 
@@ -11,11 +11,9 @@ pub(super) fn report(settings: &Settings, state: &ServerState) {
     if settings.backup.is_some() || settings.wants_no_backup {
         return;
     }
-    let line = match timeline_file::read(&settings.store_dir()) {
-        Some(TimelineRecord::Writes { line, .. } | TimelineRecord::Copied(line)) => line.id,
-        Some(TimelineRecord::Left(line)) => line,
-        // A restored store that has written no backup may be a drill.
-        Some(TimelineRecord::Restored(_)) | None => return,
+    // A restored store that has written no backup may be a drill.
+    let Some(line) = timeline_file::read(&settings.store_dir()).and_then(|record| record.written_timeline()) else {
+        return;
     };
 
     warn!(%line, "this store had a continuous backup, and now has none; give --backup-to again, or confirm with --no-backup");

@@ -55,6 +55,7 @@ pub(crate) fn api(node: &Node, settings: &Settings, state: &Arc<ServerState>, st
         progress_interval: settings.progress_interval,
         quota_bytes: quota_bytes(settings),
         history_retention: settings.history.as_ref().map(|policy| policy.retention),
+        compacts_automatically: settings.retention != Policy::KeepAll,
         state: Arc::clone(state),
         shutdown: stop,
     };

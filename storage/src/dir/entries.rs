@@ -3,7 +3,7 @@
 //! Three kinds of names have no row, and no operation moves them:
 //! - `NAME.new`, while [`write_atomic`](super::write_atomic) replaces a file, unless that draft needs a rule;
 //! - `NAME.2`, `NAME.3` and so on, for the older folders of [`Entry::EtcdKept`] and [`Entry::HandedBack`];
-//! - temporary files: `sort-*` of a salvage, and `sternpost-*` of a restore from a bucket.
+//! - temporary files: `sort-*` of a salvage.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -62,6 +62,8 @@ pub enum Entry {
     BackupLine,
     /// Its successor while that is written.
     BackupLineDraft,
+    /// A hash of the `ETCD_ROOT_PASSWORD` of the last start that had one.
+    RootPassword,
     /// Held while a keyspace is open or read. Names the process that opened it last, or filled it.
     Lock,
     /// etcd's folder, ours, or the guard: an empty file that keeps etcd from starting here.
@@ -120,7 +122,7 @@ pub(super) struct Row {
 
 /// Entries move in this order. A replacement must move the WAL first and the identity last.
 #[rustfmt::skip]
-static TABLE: [Row; 38] = {
+static TABLE: [Row; 39] = {
     use Effect::{Allows, Blocks};
     use Fate::{Moves, Stays};
 
@@ -156,6 +158,7 @@ static TABLE: [Row; 38] = {
         // The members of a cluster share it. A hand-back of 0.3.0 has left it beside etcd's folder.
         row(Entry::BackupLine,      "backup-line",     Moves, Stays, Moves, Blocks),
         row(Entry::BackupLineDraft, "backup-line.new", Moves, Stays, Moves, Blocks),
+        row(Entry::RootPassword,    "root-password",   Moves, Stays, Moves, Blocks),
         row(Entry::Lock,            "lock",            Moves, Stays, Moves, Allows),
         row(Entry::EtcdMember,      "member",          Stays, Stays, Stays, Allows),
         row(Entry::SnapGuard,       "snap",            Stays, Stays, Stays, Allows),

@@ -126,7 +126,7 @@ pub fn remains_of_store(fs: &dyn FileSystem, dir: &Path) -> Option<String> {
 }
 
 /// The entry with this name. A folder that is set aside gets a number if its name is taken.
-fn numbered_entry(name: &str) -> Option<Entry> {
+pub(super) fn numbered_entry(name: &str) -> Option<Entry> {
     let numbered = name.rsplit_once('.').filter(|(_, number)| number.parse::<u32>().is_ok());
     Entry::named(numbered.map_or(name, |(stem, _)| stem))
 }

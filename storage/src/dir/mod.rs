@@ -21,6 +21,7 @@ mod member_folder;
 mod migration;
 mod nesting;
 mod replacement;
+mod set_aside;
 mod start_ban;
 mod state;
 #[cfg(test)]
@@ -45,6 +46,7 @@ pub use migration::Migration;
 pub(crate) use migration::contains_etcd;
 pub use nesting::{Nesting, NestingOutcome};
 pub use replacement::{ReplacedFiles, Replacement};
+pub use set_aside::set_aside_folders;
 pub use start_ban::StartBan;
 pub(crate) use state::complete_naming;
 pub use state::{Contents, DirState, EtcdFolder, blocks_restore, directory_id, inspect, inspect_for, is_ours};

@@ -78,13 +78,22 @@ pub(crate) fn upload(server: &Server, flags: &str) -> i64 {
     number(&server.run(format!("backup now {flags}").trim()).unwrap(), "revision")
 }
 
+/// Expects a start to be refused with both ways on, and returns its last line.
+pub(crate) async fn refusal_of(server: &mut Server) -> String {
+    server.spawn();
+    assert_eq!(server.answers_or_ends().await.and_then(|status| status.code()), Some(1), "{}", server.log());
+    let refusal = server.log().lines().last().unwrap().to_owned();
+    ["sternpost backup hand-over", "--new-store", "--no-backup"].iter().for_each(|part| check_has(&refusal, part));
+    refusal
+}
+
 #[track_caller]
 pub(super) fn check_has(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in: {text}");
 }
 
 /// Copies the files, and keeps the directory `to` if it exists.
-pub(super) fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-aT").args([from, to]).status().unwrap().success());
 }
 
@@ -173,6 +182,11 @@ impl Destination {
     /// Runs `backup COMMAND URL FLAGS`.
     pub(crate) fn run(&self, command: &str, flags: &[&str]) -> Result<String, String> {
         self.output(&[&["backup", command, &self.url], flags].concat())
+    }
+
+    /// Gives the prefix to the next store that starts.
+    pub(crate) fn hand_to_new_store(&self) {
+        self.run("hand-over", &["--new-store"]).unwrap();
     }
 
     /// Restores into the directory of a server that is not started. A refusal must not make that directory.

@@ -19,6 +19,8 @@ enum Intruder {
     BlindEmpty,
     Clone,
     Drill,
+    /// A restored store with `--restore-if-missing`, which says that it is production.
+    Successor,
 }
 
 struct Model {
@@ -72,7 +74,9 @@ impl Model {
         let value = format!("production {}", self.saved.len());
         let revision = put(&self.production, "state", value.clone()).await;
         let command = *self.rng.pick(&["backup now", "backup now", "backup now --full"]);
-        assert!((0..20).any(|_| self.production.run(command).is_ok()), "{}", self.production.log());
+        // In a contest, the command fails after its upload.
+        let has_uploaded = || self.production.run(command).err().is_none_or(|said| said.contains("two stores wrote"));
+        assert!((0..20).any(|_| has_uploaded()), "{}", self.production.log());
         self.saved.push((revision, value));
     }
 
@@ -89,8 +93,11 @@ impl Model {
             Intruder::BlindEmpty => {
                 self.bucket.fail(|method, _| if method == "GET" { Fault::Status(403) } else { Fault::None })
             }
-            Intruder::Drill => {
-                _ = self.destination.run("restore", &["--data-dir", server.data().to_str().unwrap()]).unwrap()
+            Intruder::Drill | Intruder::Successor => {
+                self.destination.run("restore", &["--data-dir", server.data().to_str().unwrap()]).unwrap();
+                if intruder == Intruder::Successor {
+                    server.give(&["--restore-if-missing", "--backup-identity-file", &self.destination.identity]);
+                }
             }
             // Without a running production, a clone of the whole volume is production for all that anybody can tell.
             Intruder::Clone if production_runs => clone_volume(&self.production.data(), &server.data()),
@@ -108,7 +115,7 @@ impl Model {
             let value = format!("{intruder:?} {}", self.saved.len());
             put(&server, "state", value.clone()).await;
             (0..3).for_each(|_| drop(server.run("backup now --full")));
-            let may_succeed = !production_runs && intruder == Intruder::Drill;
+            let may_succeed = !production_runs && intruder == Intruder::Successor;
             self.successor = may_succeed.then_some(value);
         }
     }
@@ -167,8 +174,8 @@ async fn no_other_store_changes_or_shortens_what_production_restores() {
     let mut model = Model::new().await;
     model.disturb_bucket();
     model.work().await;
-    let intruders = [Intruder::Empty, Intruder::BlindEmpty, Intruder::Clone, Intruder::Drill];
-    for nth in 0..size(4, 16, 100) {
+    let intruders = [Intruder::Empty, Intruder::BlindEmpty, Intruder::Clone, Intruder::Drill, Intruder::Successor];
+    for nth in 0..size(5, 16, 100) {
         let intruder = intruders.get(nth).copied().unwrap_or_else(|| *model.rng.pick(&intruders));
         let production_runs = model.rng.chance(50);
         model.step(intruder, production_runs).await;

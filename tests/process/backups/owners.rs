@@ -3,10 +3,11 @@
 use std::fs;
 
 use kit::support::page::Metrics;
-use kit::support::program::number;
+use kit::support::program::{Run, number, sternpost};
 use kit::support::server::{Server, free_port};
 
-use super::destination::{Contents, Destination, check_has, copy, copy_to_same_inode, put, upload};
+use super::destination::{Contents, Destination, check_has, copy, copy_to_same_inode, put, refusal_of, sample, upload};
+use super::mock_bucket::{Fault, MockBucket};
 
 const CONFLICT: &str = "sternpost_backup_prefix_conflict";
 
@@ -45,7 +46,7 @@ async fn an_empty_store_starts_beside_a_backup_only_after_a_hand_over() {
         destination.run("restore", &["--data-dir", empty.data().to_str().unwrap()]).unwrap();
     }
 
-    destination.run("hand-over", &["--new-store"]).unwrap();
+    destination.hand_to_new_store();
     let server = destination.start(&["--backup-keep=1ms"]).await;
     (0..3).for_each(|_| _ = upload(&server, "--full"));
     server.await_line("pruned the backup").await;
@@ -70,33 +71,111 @@ async fn a_check_fails_after_a_hand_over_to_a_mistyped_timeline() {
     destination.run("check", &[]).unwrap();
 }
 
+/// Whether `status`, `backup now`, `backup list` and `backup check` succeed.
+pub(super) fn verdicts(destination: &Destination, server: &Server) -> [bool; 4] {
+    let now = server.run("backup now");
+    [server.run("status"), now, destination.run("list", &[]), destination.run("check", &[])].map(|said| said.is_ok())
+}
+
 #[tokio::test]
-async fn a_stranger_uploads_nothing_until_it_is_handed_the_prefix() {
+async fn a_store_that_has_lost_its_prefix_starts_and_fails_until_it_gets_it_back() {
     let destination = Destination::directory();
-    let owner = destination.start(&[]).await;
+    let mut owner = destination.start(&[]).await;
     owner.await_line("the backup lies on the disk of the data directory").await;
     let mut stranger = Server::start(&["--ballast-bytes=1048576"]).await;
     put(&stranger, "a", "of the stranger").await;
     stranger.kill();
     destination.attach(&mut stranger);
-    stranger.start_again().await;
-    check_has(&stranger.run("backup now").unwrap_err(), "uploads nothing");
-    assert_eq!((Metrics::of(&stranger.url()).await.value(CONFLICT), destination.timeline_count()), (1.0, 1));
+    check_has(&refusal_of(&mut stranger).await, "it has never written to this backup");
+    let mut migration = sternpost(&format!("check-migration --backup-to {} --backup-unencrypted", destination.url));
+    check_has(&migration.arg("--data-dir").arg(destination.scratch.path().join("etcd")).run().stdout, "--new-store");
 
-    follow_advice(&destination, &stranger).await;
-    upload(&stranger, "");
-    assert_eq!(Metrics::of(&stranger.url()).await.value(CONFLICT), 0.0);
-    Metrics::reach(&owner.url(), CONFLICT, 1.0).await;
+    destination.hand_to_new_store();
     check_has(&owner.run("backup now").unwrap_err(), "uploads nothing");
+    assert_eq!(verdicts(&destination, &owner), [false; 4]);
+    stranger.start_again().await;
+    assert_eq!(verdicts(&destination, &stranger), [true; 4]);
     assert_eq!(destination.restored(&[]).await, Contents::of(&stranger).await);
+
+    owner.kill();
+    owner.start_again().await;
+    assert_eq!(put(&owner, "a", "of the owner").await, 2);
+    Metrics::reach(&owner.url(), CONFLICT, 1.0).await;
+    check_has(&owner.run("status").unwrap_err(), "the backup fails");
+    follow_advice(&destination, &owner).await;
+    upload(&owner, "");
+    assert_eq!(verdicts(&destination, &owner), [true; 4]);
+    assert_eq!(Metrics::of(&owner.url()).await.value(CONFLICT), 0.0);
 }
 
 #[tokio::test]
-async fn a_refused_drill_stays_refused_after_production_is_gone() {
+async fn a_restored_or_moved_store_backs_up_or_does_not_start() {
+    let destination = Destination::directory();
+    let mut production = destination.start(&[]).await;
+    put(&production, "who", "production").await;
+    let snapshot = production.scratch().join("saved.db");
+    production.run(&format!("snapshot save {}", snapshot.display())).unwrap();
+    upload(&production, "");
+    let contents = Contents::of(&production).await;
+    production.kill();
+
+    let [of_backup, of_snapshot, moved] = [(); 3].map(|()| destination.prepare(&[]));
+    destination.run("restore", &["--data-dir", of_backup.data().to_str().unwrap()]).unwrap();
+    sternpost("snapshot restore").arg(snapshot).arg("--data-dir").arg(of_snapshot.data()).run().printed();
+    copy(&production.data(), &moved.data());
+    let mut stores =
+        [(moved, "it was copied or moved"), (of_backup, "it was restored"), (of_snapshot, "never written")];
+
+    for (store, cause) in &mut stores {
+        check_has(&refusal_of(store).await, cause);
+        store.give(&["--no-backup"]);
+        store.start_again().await;
+        put(store, "who", "a drill").await;
+        store.kill();
+        store.take_back("--no-backup");
+        refusal_of(store).await;
+    }
+    assert_eq!((destination.restored(&[]).await, destination.timeline_count()), (contents, 1));
+
+    for (store, cause) in &mut stores {
+        destination.hand_to_new_store();
+        store.start_again().await;
+        let revision = put(store, "who", *cause).await;
+        assert_eq!(revision == 4, cause.contains("moved"), "a mere move raises no revision");
+        assert_eq!(verdicts(&destination, store), [true; 4]);
+        assert_eq!(destination.restored(&[]).await, Contents::of(store).await);
+        store.kill();
+    }
+}
+
+#[tokio::test]
+async fn a_store_that_could_not_list_the_bucket_serves_on_and_fails_every_verdict() {
+    let bucket = MockBucket::start();
+    let destination = Destination::s3(bucket.port);
+    let mut production = destination.start(&[]).await;
+    production.kill();
+    let (mut restored, _) = destination.restore(&[]).unwrap();
+    destination.attach(&mut restored);
+    bucket.fail(|_, _| Fault::Status(403));
+    restored.start_again().await;
+    restored.kill();
+
+    bucket.heal();
+    restored.start_again().await;
+    assert_eq!(verdicts(&destination, &restored), [false; 4]);
+    check_has(&destination.run("check", &[]).unwrap_err(), "serves without a backup");
+
+    // A running owner shows that the other store is a stranger.
+    production.start_again().await;
+    assert_eq!(verdicts(&destination, &production), [true; 4]);
+    assert_eq!(destination.timeline_count(), 1);
+}
+
+#[tokio::test]
+async fn a_running_owner_refuses_a_store_that_has_restored_itself() {
     let destination = Destination::directory();
     let server = destination.start(&[]).await;
-    let (mut drill, _) = destination.restore(&[]).unwrap();
-    destination.attach(&mut drill);
+    let mut drill = destination.prepare(&["--restore-if-missing", "--backup-identity-file", &sample("classic.key")]);
     drill.start_again().await;
     put(&drill, "a", "of the drill").await;
     check_has(&drill.run("backup now").unwrap_err(), "uploads nothing");
@@ -119,6 +198,7 @@ async fn the_stored_prefix_without_claims_goes_on_after_a_restore() {
     );
     let (mut server, _) = destination.restore(&[]).unwrap();
     destination.attach(&mut server);
+    destination.hand_to_new_store();
     server.start_again().await;
     let revision = upload(&server, "--user root:password");
     assert_eq!(number(&destination.restore(&[]).unwrap().1, "backup_revision"), revision);
@@ -126,7 +206,7 @@ async fn the_stored_prefix_without_claims_goes_on_after_a_restore() {
 }
 
 #[tokio::test]
-async fn a_copy_uploads_nothing_to_the_prefix_of_a_stopped_owner() {
+async fn no_copy_starts_on_the_prefix_of_a_stopped_owner() {
     let destination = Destination::directory();
     let peer = "--listen-peer-urls=http://127.0.0.1:0";
     let mut production = destination.start(&["--replicated", peer]).await;
@@ -152,12 +232,8 @@ async fn a_copy_uploads_nothing_to_the_prefix_of_a_stopped_owner() {
     }
 
     for mut server in copies {
-        // At its second start, a copy has a timeline of its own.
-        for reason in ["copied or moved, uploads nothing", "uploads nothing"] {
-            server.start_again().await;
-            put(&server, "who", "a copy").await;
-            check_has(&server.run("backup now").unwrap_err(), reason);
-            server.kill();
+        for _ in 0..2 {
+            check_has(&refusal_of(&mut server).await, "it was copied or moved");
         }
     }
     assert_eq!((destination.restored(&[]).await, destination.timeline_count()), (contents, 1));

@@ -2,6 +2,8 @@
 
 use etcd_client::CompactionOptions;
 
+use kit::support::program::Run;
+
 use super::destination::{Contents, Destination, check_has, client, files, put, upload};
 
 #[tokio::test]
@@ -114,12 +116,41 @@ async fn an_undo_fails_if_deletions_may_lie_between_its_timeline_and_the_servers
 
     let mut restored = destination.prepare(&[]);
     destination.run("restore", &["--data-dir", restored.data().to_str().unwrap()]).unwrap();
+    let timeline = destination.first_timeline();
+    destination.hand_to_new_store();
     restored.start_again().await;
     let endpoint = restored.url();
-    let undo =
-        ["undo", "--deleted", "--since", &then, "--yes", "--line", &destination.first_timeline()].map(str::to_owned);
+    let undo = ["undo", "--deleted", "--since", &then, "--yes", "--line", &timeline].map(str::to_owned);
     let words = undo.iter().map(String::as_str).chain(["--backup", &destination.url, "--endpoints", &endpoint]);
 
     check_has(&destination.output(&words.collect::<Vec<_>>()).unwrap_err(), "the undo may be incomplete");
     assert_eq!(Contents::of(&restored).await.keys.len(), 2);
+}
+
+#[tokio::test]
+async fn no_command_gives_decrypted_data_a_name() {
+    let destination = Destination::directory();
+    let server = destination.start(&[]).await;
+    put(&server, "a", "secret").await;
+    upload(&server, "");
+    let snapshot = server.scratch().join("saved.db");
+    server.run(&format!("snapshot save {}", snapshot.display())).unwrap();
+
+    // Any name that comes and goes changes the time of its directory.
+    let temp_dir = tempfile::tempdir_in(destination.scratch.path()).unwrap();
+    let changed = || temp_dir.path().metadata().unwrap().modified().unwrap();
+    let before = changed();
+    drop(tempfile::tempfile_in(temp_dir.path()).unwrap());
+    if changed() != before {
+        return kit::skip("the file system has no files without a name");
+    }
+
+    for (words, printed) in [
+        (&["backup", "check", &destination.url][..], "the backup is sound"),
+        (&["dump", "a", "--backup", &destination.url], "secret"),
+        (&["dump", "a", "--snapshot", snapshot.to_str().unwrap()], "secret"),
+    ] {
+        destination.command(words).env("TMPDIR", temp_dir.path()).run().check(0, printed);
+        assert_eq!(changed(), before, "{words:?}");
+    }
 }

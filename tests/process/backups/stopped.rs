@@ -33,6 +33,7 @@ async fn a_start_without_the_backup_is_reported_until_it_is_confirmed() {
         put(&without, "a", "1").await;
         assert_eq!(ask(&without.url(), "GET", "/metrics").await.1.contains(GAUGE), is_reported);
         assert_eq!(without.log().contains("had a continuous backup"), is_reported);
+        assert_eq!(without.run("status").is_err_and(|said| said.contains("the backup has stopped")), is_reported);
         without.kill();
     }
 

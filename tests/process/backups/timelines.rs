@@ -1,52 +1,117 @@
 //! Copies, restores and new keys: when a timeline continues, and when another begins.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 
-use kit::support::program::{Run, number};
+use kit::support::program::number;
 use kit::support::server::Server;
 
-use super::destination::{Contents, Destination, check_has, copy, put, sample, upload};
+use super::destination::{Contents, Destination, check_has, copy, put, refusal_of, sample, upload};
+use super::mock_bucket::{Fault, MockBucket};
+use super::owners::{follow_advice, verdicts};
+
+/// Stops the server, and returns a copy of its directory.
+fn saved(server: &mut Server, name: &str) -> PathBuf {
+    server.kill();
+    let saved = server.scratch().join(name);
+    copy(&server.data(), &saved);
+    saved
+}
+
+/// Puts the files back into the same directory, as the rollback of a volume does.
+fn roll_back(server: &mut Server, saved: &Path) {
+    server.kill();
+    fs::remove_dir_all(server.data().join("segments")).unwrap();
+    copy(saved, &server.data());
+}
 
 #[tokio::test]
-async fn a_moved_directory_needs_a_hand_over_and_a_rolled_back_one_contests_its_timeline() {
+async fn a_rolled_back_directory_reuses_no_revision_and_contests_its_timeline() {
     let destination = Destination::directory();
     let mut server = destination.start(&[]).await;
-    put(&server, "a", "1").await;
+    let old = saved(&mut server, "old");
+    server.start_again().await;
+    let seen = put(&server, "a", "lost").await;
     upload(&server, "");
-    server.kill();
-    let mut moved = destination.prepare(&[]);
-    copy(&server.data(), &moved.data());
-    moved.start_again().await;
-    super::owners::follow_advice(&destination, &moved).await;
-    upload(&moved, "");
-    moved.kill();
-    let saved = moved.scratch().join("saved");
-    copy(&moved.data(), &saved);
-    moved.start_again().await;
-    put(&moved, "a", "of the copy").await;
-    upload(&moved, "");
-    assert_eq!(destination.timeline_count(), 2);
-    assert_eq!(destination.restored(&[]).await, Contents::of(&moved).await);
+    roll_back(&mut server, &old);
 
-    // The same revision gets other contents.
-    moved.kill();
-    fs::remove_dir_all(moved.data().join("segments")).unwrap();
-    copy(&saved, &moved.data());
-    let mut without = Server::prepare(&[]).on(moved.data());
+    // The second start no longer sees that the backup was ahead.
+    server.start_again().await;
+    server.await_line("an old copy or was rolled back").await;
+    server.kill();
+    server.start_again().await;
+    assert!(put(&server, "a", "after the rollback").await > seen);
+
+    assert_eq!(verdicts(&destination, &server), [false; 4]);
+    check_has(&destination.restore(&[]).err().unwrap(), "two stores wrote");
+    check_has(&server.run("backup now").unwrap_err(), "two stores wrote");
+    follow_advice(&destination, &server).await;
+    assert_eq!(verdicts(&destination, &server), [true; 4]);
+    assert_eq!(destination.restored(&[]).await, Contents::of(&server).await);
+}
+
+#[tokio::test]
+async fn a_directory_with_other_contents_at_the_same_revision_contests_its_timeline() {
+    let destination = Destination::directory();
+    let mut server = destination.start(&[]).await;
+    let old = saved(&mut server, "old");
+    server.start_again().await;
+    put(&server, "a", "lost").await;
+    upload(&server, "");
+    roll_back(&mut server, &old);
+
+    let mut without = Server::prepare(&[]).on(server.data());
     without.start_again().await;
     put(&without, "a", "after the rollback").await;
     without.kill();
-    moved.start_again().await;
-    upload(&moved, "");
-    moved.await_line("copied or rolled back").await;
-    assert_eq!(destination.timeline_count(), 3);
-    check_has(&destination.restore(&[]).err().unwrap(), "two stores wrote");
-    moved.await_line("another store owns or contests").await;
-    let status = moved.client_command("status").run();
-    assert!(status.status.code() == Some(1) && status.text().contains("contests the prefix"), "{status:?}");
+    server.start_again().await;
+    check_has(&server.run("backup now").unwrap_err(), "two stores wrote");
+    server.await_line("copied or rolled back").await;
+}
 
-    super::owners::follow_advice(&destination, &moved).await;
-    assert_eq!(destination.restored(&[]).await, Contents::of(&moved).await);
+#[tokio::test]
+async fn an_old_copy_is_named_and_reuses_no_revision_whichever_way_it_goes_on() {
+    let bucket = MockBucket::start();
+    let destination = Destination::s3(bucket.port);
+    let mut server = Server::start(&["--ballast-bytes=1048576"]).await;
+    put(&server, "a", "before the backup").await;
+    let before_backup = saved(&mut server, "before");
+    destination.attach(&mut server);
+    server.start_again().await;
+    upload(&server, "");
+    let old = saved(&mut server, "old");
+    server.start_again().await;
+    put(&server, "a", "lost").await;
+    let seen = put(&server, "b", "lost").await;
+    upload(&server, "");
+    server.kill();
+    let server_on = |saved: &Path| {
+        let server = destination.prepare(&[]);
+        copy(saved, &server.data());
+        server
+    };
+
+    for saved in [&before_backup, &old] {
+        let mut drill = server_on(saved);
+        check_has(&refusal_of(&mut drill).await, "The directory is an old copy: it ends at revision 2");
+        drill.give(&["--no-backup"]);
+        drill.start_again().await;
+        assert!(put(&drill, "a", "new").await > seen);
+    }
+
+    let mut blind = server_on(&old);
+    bucket.fail(|_, _| Fault::Status(403));
+    blind.start_again().await;
+    assert!(put(&blind, "a", "new").await > seen);
+    drop(blind);
+    bucket.heal();
+
+    let mut production = server_on(&old);
+    destination.hand_to_new_store();
+    production.start_again().await;
+    production.await_line("an old copy or was rolled back").await;
+    assert!(put(&production, "a", "new").await > seen);
+    assert_eq!(verdicts(&destination, &production), [true; 4]);
 }
 
 #[tokio::test]
@@ -64,6 +129,8 @@ async fn a_node_without_its_directory_restores_itself_and_loses_nothing() {
     let contents = Contents::of(&server).await;
     server.kill();
     fs::remove_dir_all(server.data()).unwrap();
+    // A needless hand-over does not make it start empty.
+    destination.hand_to_new_store();
     server.start_again().await;
     assert_eq!(Contents::of(&server).await, contents);
     assert!(put(&server, "b", "2").await > revision + 1_000_000);

@@ -9,7 +9,7 @@ use kit::support::program::Run;
 use kit::support::server::Server;
 use serde_json::Value;
 
-use super::{advised, check, connected, guarded};
+use super::{advised, check, connected, guarded, run_at_terminal};
 
 const VALUE_BYTES: u64 = 200_000;
 
@@ -90,6 +90,43 @@ async fn a_compaction_says_that_it_has_dropped_the_history_of_an_apiserver() {
     let ended = server.client_command("compact").run();
     ended.check(0, "compacted revision 9\n");
     assert!(ended.stderr.contains("dropped the kept history"), "{ended:?}");
+}
+
+#[tokio::test]
+async fn at_a_terminal_a_compaction_asks_only_if_it_would_drop_history() {
+    let (server, mut client) = connected(&[]).await;
+    let compact =
+        |flags: &str, answer| run_at_terminal(&mut server.client_command(&format!("compact {flags}")), answer);
+    for value in ["1", "2"] {
+        client.put("a", value, None).await.unwrap();
+        compact("", "n").check(0, "compacted revision");
+    }
+
+    client.put("compact_rev_key", "0", None).await.unwrap();
+    for (flags, answer) in [("", "y"), ("--yes", "n")] {
+        let revision = client.put("a", "3", None).await.unwrap().header().unwrap().revision();
+        let declined = compact("", "n");
+        assert!(declined.status.code() == Some(1) && declined.stderr.contains("nothing was compacted"), "{declined:?}");
+        server.run(&format!("get a --rev {}", revision - 1)).unwrap();
+        compact(flags, answer).check(0, "compacted revision");
+    }
+}
+
+#[tokio::test]
+async fn no_compaction_is_advised_where_an_apiserver_or_the_server_compacts() {
+    for (flags, key) in [(&[][..], "compact_rev_key"), (&["--auto-compaction-retention=1h"], "other")] {
+        let (server, mut client) = connected(flags).await;
+        client.put(key, "0", None).await.unwrap();
+        for _ in 0..3 {
+            put_noise(&mut client, "busy/", 1).await;
+        }
+
+        assert_eq!(space_by_kind(&server), [1, 2, 0]);
+        for line in ["status", "defrag"] {
+            let said = server.client_command(line).run().text();
+            assert!(!said.contains("sternpost compact"), "{said}");
+        }
+    }
 }
 
 #[tokio::test]

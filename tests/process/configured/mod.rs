@@ -102,8 +102,10 @@ async fn a_configuration_file_is_all_that_counts() {
                 initial-cluster: filed=http://127.0.0.1:2380\nwatch-progress-notify-interval: 5000000000\n\
                 peer-transport-security:\n  client-cert-auth: true\n  cert-file: /p\n";
     std::fs::write(directory.path().join("conf"), text).expect("a file");
-    let variables = [("ETCD_CONFIG_FILE", "conf"), ("ETCD_NAME", "other")];
-    let mut server = Running::start(directory.path(), &["--data-dir=there"], &variables);
+    let variables = [("ETCD_CONFIG_FILE", "conf"), ("ETCD_NAME", "filed")];
+    let refusal = Running::start(directory.path(), &["--data-dir=there"], &variables).refusal();
+    assert!(refusal.contains("--data-dir would have no effect") && !refusal.contains("ETCD_NAME"), "{refusal}");
+    let mut server = Running::start(directory.path(), &["--data-dir=./here"], &variables);
     let url = server.url().await;
     assert_eq!(ask(&url, "GET", "/readyz").await, (200, "ok\n".to_owned()));
     let (_, page) = ask(&url, "GET", "/metrics").await;

@@ -71,13 +71,50 @@ async fn a_root_that_was_added_to_the_open_store_gets_the_password() {
 }
 
 #[tokio::test]
-async fn a_start_turns_authentication_on_again_and_changes_no_password_while_it_is_on() {
+async fn a_start_turns_authentication_on_again() {
     let directory = tempfile::tempdir().unwrap();
     let mut earlier = Running::start(directory.path(), FLAGS, PASSWORD);
     root(&mut earlier).await.auth_disable().await.unwrap();
     drop(earlier);
     check_closed(&mut Running::start(directory.path(), FLAGS, PASSWORD)).await;
-    check_closed(&mut Running::start(directory.path(), FLAGS, &[("ETCD_ROOT_PASSWORD", "other")])).await;
+}
+
+/// Those of the passwords with which `root` can log in.
+async fn valid_among(server: &mut Running, passwords: &[&'static str]) -> Vec<&'static str> {
+    let mut valid = Vec::new();
+    for password in passwords {
+        let login = ConnectOptions::new().with_user("root", *password);
+        if Client::connect([server.url().await], Some(login)).await.is_ok() {
+            valid.push(*password);
+        }
+    }
+    valid
+}
+
+#[tokio::test]
+async fn a_changed_variable_replaces_the_password_and_an_unchanged_one_leaves_it() {
+    let all = ["leaked", "hush", "typed", "third"];
+    // Releases up to 0.9.0 do not write the file.
+    for has_file in [true, false] {
+        let directory = tempfile::tempdir().unwrap();
+        let start = |password| {
+            if !has_file {
+                drop(std::fs::remove_file(directory.path().join("d/root-password")));
+            }
+            Running::start(directory.path(), FLAGS, &[("ETCD_ROOT_PASSWORD", password)])
+        };
+        assert_eq!(valid_among(&mut start("leaked"), &all).await, ["leaked"]);
+
+        let mut server = start("hush");
+        assert_eq!(valid_among(&mut server, &all).await, ["hush"]);
+        root(&mut server).await.user_change_password("root", "typed").await.unwrap();
+        drop(server);
+        assert_eq!(valid_among(&mut start("hush"), &all).await, ["typed"]);
+
+        let mut server = Running::start(directory.path(), FLAGS, &[("ETCD_ROOT_PASSWORD", "third")]);
+        assert_eq!(valid_among(&mut server, &all).await, ["third"]);
+        assert!(server.log().contains("has replaced the password") && !server.log().contains("third"));
+    }
 }
 
 #[test]
@@ -132,5 +169,21 @@ async fn one_member_that_restarts_with_the_password_closes_a_used_cluster() {
 
     for member in &mut [members.start(0, PASSWORD), second, third] {
         check_closed(member).await;
+    }
+}
+
+#[tokio::test]
+async fn a_member_that_still_has_the_old_variable_does_not_bring_its_password_back() {
+    let members = Members::new();
+    let leaked = &[("ETCD_ROOT_PASSWORD", "leaked")];
+    let mut running = Vec::from([0, 1, 2].map(|nth| members.start(nth, leaked)));
+    for member in &mut running {
+        member.url().await;
+    }
+
+    for (nth, variables) in [(0, PASSWORD), (1, leaked), (1, PASSWORD)] {
+        running.remove(nth).stop();
+        running.insert(nth, members.start(nth, variables));
+        assert_eq!(valid_among(&mut running[nth], &["leaked", "hush"]).await, ["hush"]);
     }
 }

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use rustix::process::Signal;
 
 use super::fleet::{Fleet, eventually};
-use crate::backups::destination::{Contents, Destination};
+use crate::backups::destination::{Contents, Destination, copy, refusal_of};
 use crate::backups::mock_bucket::{Fault, MockBucket};
 
 async fn bootstrap(destination: &Destination) -> Fleet {
@@ -74,8 +74,13 @@ async fn a_cluster_that_loses_its_leader_during_an_upload_loses_nothing() {
         );
         destination.run("restore", &flags).unwrap();
     }
-    fleet.start(&[0, 1, 2]).await;
+    for server in &mut fleet.servers {
+        assert!(refusal_of(server).await.contains("it was restored"));
+    }
+    destination.hand_to_new_store();
+    fleet.start(&[0, 1]).await;
     upload(&fleet, 0).await;
+    fleet.start(&[2]).await;
     assert_eq!((Contents::of(&fleet.servers[1]).await, destination.timeline_count()), (contents, 2));
 
     let [leader, ..] = fleet.roles().await;
@@ -84,6 +89,91 @@ async fn a_cluster_that_loses_its_leader_during_an_upload_loses_nothing() {
     fleet.start(&[leader]).await;
     upload(&fleet, leader).await;
     assert_eq!(destination.timeline_count(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_moved_member_starts_and_a_moved_cluster_needs_a_hand_over() {
+    fn move_directory(fleet: &mut Fleet, nth: usize) {
+        fleet.servers[nth].kill();
+        let copy = fleet.copy_of(nth);
+        fleet.swap_in(nth, &copy);
+    }
+
+    let destination = Destination::directory();
+    let mut fleet = bootstrap(&destination).await;
+    fleet.put(0, "a", "1").await;
+    upload(&fleet, 0).await;
+    move_directory(&mut fleet, 0);
+    fleet.start(&[0]).await;
+
+    // After a stop of all, one member that has not moved knows the timeline.
+    fleet.servers[2].kill();
+    [0, 1].into_iter().for_each(|nth| move_directory(&mut fleet, nth));
+    fleet.start(&[0, 1, 2]).await;
+    upload(&fleet, 0).await;
+    assert_eq!(destination.timeline_count(), 1);
+
+    [0, 1, 2].into_iter().for_each(|nth| move_directory(&mut fleet, nth));
+    let [first, second, third] = &mut fleet.servers[..] else { panic!("the fleet has three members") };
+    let refusals: [String; 3] = tokio::join!(refusal_of(first), refusal_of(second), refusal_of(third)).into();
+    assert!(refusals.iter().all(|refusal| refusal.contains("it was copied or moved")), "{refusals:?}");
+    destination.hand_to_new_store();
+    fleet.start(&[0, 1, 2]).await;
+    upload(&fleet, 0).await;
+    assert_eq!(destination.restored(&[]).await, Contents::of(&fleet.servers[0]).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_whose_disks_all_went_back_reuses_no_revision() {
+    let destination = Destination::directory();
+    let mut fleet = bootstrap(&destination).await;
+    upload(&fleet, 0).await;
+    for server in &fleet.servers {
+        eventually(async || {
+            fs::read_to_string(server.data().join("backup-line"))
+                .ok()
+                .filter(|text| text.contains("writes"))
+                .ok_or("no timeline")
+        })
+        .await;
+    }
+    fleet.servers.iter_mut().for_each(|server| server.kill());
+    let old = [0, 1, 2].map(|nth| fleet.copy_of(nth));
+    fleet.start(&[0, 1, 2]).await;
+    fleet.put(0, "a", "lost").await;
+    upload(&fleet, 0).await;
+
+    fleet.servers.iter_mut().for_each(|server| server.kill());
+    for (server, old) in fleet.servers.iter().zip(old) {
+        fs::remove_dir_all(server.data().join("raft")).unwrap();
+        copy(&old, &server.data());
+    }
+    fleet.start(&[0, 1, 2]).await;
+    let put = eventually(async || fleet.client(0).await.put("a", "new", None).await).await;
+    assert!(put.header().unwrap().revision() > 1_000_000);
+    let said = tokio::task::block_in_place(|| fleet.servers[0].run("backup now")).unwrap_err();
+    assert!(said.contains("two stores wrote"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_without_the_flag_is_named_and_fails_status_while_it_leads() {
+    let destination = Destination::directory();
+    let mut fleet = bootstrap(&destination).await;
+    fleet.servers[2].kill();
+    fleet.servers[2].give(&["--no-backup"]);
+    fleet.start(&[2]).await;
+    let run = |nth: usize, line| tokio::task::block_in_place(|| fleet.servers[nth].run(line));
+
+    fleet.move_leader(0, &[0, 1, 2]).await;
+    assert!(run(2, "status").unwrap().contains("WARNING: m2 lacks --backup-to"));
+    upload(&fleet, 2).await;
+
+    fleet.move_leader(2, &[0, 1, 2]).await;
+    assert_eq!(fleet.leader_among(&[0, 1, 2]).await, 2);
+    for nth in [0, 2] {
+        assert!(run(nth, "status").unwrap_err().contains("m2 lacks --backup-to"));
+        assert!(run(nth, "backup now").is_err_and(|said| said.contains("(m2 at") && said.contains("has no backup")));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,7 @@
 //! `forget` and the bytes in the files, of a single node and of members.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use etcd_client::{Client, CompactionOptions};
 use kit::support::server::Server;
@@ -62,6 +63,44 @@ async fn no_file_has_a_forgotten_value_whatever_dropped_it() {
             assert_eq!(client.get(key, None).await.unwrap().kvs()[0].value(), value.as_bytes());
         }
     }
+}
+
+#[tokio::test]
+async fn no_file_has_a_compacted_value_after_a_defrag() {
+    let server = Server::start(&SMALL).await;
+    let mut client = Client::connect([server.url()], None).await.unwrap();
+    let revision = leak(&mut client, "/registry/secrets/a/b").await;
+    client.compact(revision, None).await.unwrap();
+    assert!(!files_with_secret(&server.data()).is_empty());
+
+    server.run("defrag").unwrap();
+    check_erased(&server);
+}
+
+#[tokio::test]
+async fn a_set_aside_folder_is_listed_and_fails_forget_until_it_is_gone() {
+    let mut server = Server::start(&SMALL).await;
+    Client::connect([server.url()], None).await.unwrap().put("/a", "1", None).await.unwrap();
+    server.kill();
+    server.give(&["--adopt-etcd-data"]);
+    server.start_again().await;
+    let etcd_wal = server.scratch().join("wal");
+    std::fs::write(server.data().join("member/etcd-wal-dir"), format!("{}\n", etcd_wal.display())).unwrap();
+
+    for folder in [server.data().join("etcd-member"), server.data().join("member/replaced/1"), etcd_wal] {
+        std::fs::create_dir_all(folder.join("inner")).unwrap();
+        let file = std::fs::File::create(folder.join("inner/file")).unwrap();
+        file.set_len(3 << 20).unwrap();
+        file.set_modified(SystemTime::now() - Duration::from_hours(9 * 24 + 1)).unwrap();
+
+        let status = server.run("status").unwrap();
+        assert!(status.contains(&format!("{}: 3.0 MiB, 9 days old", folder.display())), "{status}");
+        let complaint = server.run("forget /a").unwrap_err();
+        assert!(complaint.contains(&format!("{} (delete it by hand)", folder.display())), "{complaint}");
+        std::fs::remove_dir_all(folder).unwrap();
+    }
+    assert!(!server.run("status").unwrap().contains("set aside"));
+    server.run("forget /a").unwrap();
 }
 
 #[tokio::test]

@@ -253,6 +253,7 @@ async fn a_single_node_reports_the_folders_from_its_time_as_a_member() {
     server.kill();
     let folder = server.data().join("diverged/term-3-entry-9");
     std::fs::create_dir_all(&folder).unwrap();
+    std::fs::write(folder.join("base.redb"), "old values").unwrap();
 
     server.start_again().await;
     assert!(server.await_line("acknowledged writes that the cluster lacks").await.contains("term-3-entry-9"));
@@ -260,6 +261,6 @@ async fn a_single_node_reports_the_folders_from_its_time_as_a_member() {
     let complaint = server.run("forget a").unwrap_err();
     assert!(complaint.contains("diverged"), "{complaint}");
 
-    std::fs::remove_dir(folder).unwrap();
+    std::fs::remove_dir_all(folder).unwrap();
     Metrics::reach(&server.url(), DIVERGED_FOLDERS, 0.0).await;
 }

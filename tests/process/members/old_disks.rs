@@ -34,26 +34,33 @@ async fn a_disk_from_before_the_cluster_grew_never_serves_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a single node has no witness outside its directory, so an old copy looks like a restart"]
-async fn known_fault_an_old_copy_of_a_single_node_reuses_no_revision() {
+async fn an_old_copy_obeys_the_force_although_it_has_the_file_forced() {
     async fn next_revision(fleet: &Fleet) -> i64 {
         fleet.client(0).await.put("a", "1", None).await.unwrap().header().unwrap().revision()
     }
 
     let mut fleet = Fleet::default();
-    fleet.servers.push(Server::start(&[]).await);
-    next_revision(&fleet).await;
+    fleet.servers.push(Server::start(&["--force-new-cluster"]).await);
+    // The file as releases up to 0.9.0 write it, which the next start completes.
     fleet.stop(0).await;
-    let old = fleet.copy_of(0);
-
+    let text = "--force-new-cluster has been used or refused, and has no effect while this file exists.\n\
+                A start without the flag deletes the file.\n";
+    std::fs::write(fleet.servers[0].data().join("forced"), text).unwrap();
     fleet.start(&[0]).await;
-    let seen = next_revision(&fleet).await;
-    fleet.stop(0).await;
+    assert_eq!(next_revision(&fleet).await, 2);
 
-    fleet.swap_in(0, &old);
-    fleet.start(&[0]).await;
-    let next = next_revision(&fleet).await;
-    assert!(next > seen, "revision {next} follows {seen}");
+    for _ in 0..2 {
+        fleet.stop(0).await;
+        let old = fleet.copy_of(0);
+        fleet.start(&[0]).await;
+        let seen = next_revision(&fleet).await;
+        fleet.stop(0).await;
+
+        fleet.swap_in(0, &old);
+        fleet.start(&[0]).await;
+        let next = next_revision(&fleet).await;
+        assert!(next > seen, "revision {next} follows {seen}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -27,6 +27,7 @@ pub(super) async fn health(
     let corruption = keyspace.corruption();
     let facts = HealthFacts {
         backup: backup.as_ref(),
+        is_backup_dropped: server.state.backup.read(|state| state.is_stopped),
         members: &members,
         alarms: &keyspace.status().alarms,
         full_store: full_store.as_deref(),

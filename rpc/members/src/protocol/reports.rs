@@ -64,4 +64,6 @@ pub enum BackupQuestion {
 pub enum BackupAnswer {
     Report(BackupReport),
     Uploaded(Result<Revision, String>),
+    /// In place of a report: the receiver has not served yet, and knows no timeline.
+    Starting,
 }

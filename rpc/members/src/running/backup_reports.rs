@@ -1,5 +1,6 @@
 //! Lets members tell each other about the backup: its timeline, their settings, and how far the leader has come.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -14,24 +15,36 @@ use rpc_state::backup::{BackupReport, SharedBackupState};
 /// A member that has not answered after this time is left out of one exchange.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// What the other members have said in one exchange. A single node has none.
+#[derive(Debug, Default)]
+pub struct PeerBackups {
+    /// One of them serves or knows a timeline, so the store is past its first start.
+    pub is_store_known: bool,
+    /// One of them leads, and writes the backup.
+    pub has_writer: bool,
+    /// Those that have answered are a quorum together with this member.
+    pub has_quorum: bool,
+}
+
 impl Node {
     /// Exchanges reports with all members that answer.
-    pub async fn exchange_backup_reports(&self) {
-        let Node::Member(member) = self else { return };
-        let question = &PeerQuestion::Backup(BackupQuestion::Report(member.id(), member.server.backup.report()));
-        let exchange = async |id: MemberId| {
-            if let Ok(PeerAnswer::Backup(BackupAnswer::Report(report))) =
-                timeout(REPORT_TIMEOUT, member.peers.ask(id, question)).await
-            {
-                member.hear_backup_report(id, report);
-            }
-        };
-        join_all(member.others().into_iter().map(exchange)).await;
+    pub async fn exchange_backup_reports(&self) -> PeerBackups {
+        let Node::Member(member) = self else { return PeerBackups { has_quorum: true, ..PeerBackups::default() } };
+        let exchange = async |id: MemberId| Some((id, member.exchange_backup_report(id).await?));
+        let answers: BTreeMap<MemberId, BackupAnswer> =
+            join_all(member.others().into_iter().map(exchange)).await.into_iter().flatten().collect();
+
+        let mut reports = answers.values().filter_map(BackupAnswer::report).peekable();
+        PeerBackups {
+            is_store_known: reports.peek().is_some(),
+            has_writer: reports.any(|report| report.written.is_some()),
+            has_quorum: member.view().table.majority(|id| id == member.id() || answers.contains_key(&id)),
+        }
     }
 
     /// Has the leader upload all changes, and waits for it. Returns the bucket's revision, or one line.
     pub async fn back_up_now(&self, backup: &SharedBackupState, full: bool) -> Result<Revision, String> {
-        let Node::Member(member) = self else { return backup.upload_now(full).await };
+        let Node::Member(member) = self else { return backup.back_up_now(full).await };
         let leader = member.standing().leader.ok_or("the cluster has no leader")?;
         match member.ask(leader, PeerQuestion::Backup(BackupQuestion::Now { full })).await {
             PeerAnswer::Backup(BackupAnswer::Uploaded(outcome)) => outcome,
@@ -47,16 +60,49 @@ impl Membership {
         match question {
             BackupQuestion::Report(from, report) => {
                 self.hear_backup_report(from, report);
+                if backup.read(|state| !state.has_served && state.timeline.is_none()) {
+                    return BackupAnswer::Starting;
+                }
                 BackupAnswer::Report(backup.report())
             }
+            BackupQuestion::Now { .. } if backup.status().is_none() => BackupAnswer::Uploaded(Err(format!(
+                "the leader {} has no backup: start every member with --backup-to",
+                self.peers.label(self.id())
+            ))),
             BackupQuestion::Now { full } => BackupAnswer::Uploaded(tokio::select! {
-                outcome = backup.upload_now(full) => outcome,
+                outcome = backup.back_up_now(full) => outcome,
                 () = deposed => Err("the leader has changed: run the command again".to_owned()),
             }),
         }
     }
 
+    /// Whether a member has `--backup-to`; `None` if it does not tell.
+    pub(super) async fn has_backup(&self, id: MemberId) -> Option<bool> {
+        if id == self.id() {
+            return Some(self.server.backup.status().is_some());
+        }
+        Some(self.exchange_backup_report(id).await?.report()?.fingerprint.is_some())
+    }
+
+    /// `None` if the member does not answer.
+    async fn exchange_backup_report(&self, id: MemberId) -> Option<BackupAnswer> {
+        let question = PeerQuestion::Backup(BackupQuestion::Report(self.id(), self.server.backup.report()));
+        let Ok(PeerAnswer::Backup(answer)) = timeout(REPORT_TIMEOUT, self.peers.ask(id, &question)).await else {
+            return None;
+        };
+        if let Some(report) = answer.report() {
+            self.hear_backup_report(id, report.clone());
+        }
+        Some(answer)
+    }
+
     fn hear_backup_report(&self, from: MemberId, report: BackupReport) {
         self.server.backup.receive_report(from, &self.peers.label(from), report);
+    }
+}
+
+impl BackupAnswer {
+    fn report(&self) -> Option<&BackupReport> {
+        if let BackupAnswer::Report(report) = self { Some(report) } else { None }
     }
 }

@@ -1,20 +1,18 @@
 //! Takes the bytes of forgotten versions out of the files: of this server, and of every member.
 
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use rpc_net::threads::on_own_thread;
-use storage::dir::{DivergedFiles, Replacement};
-use storage::fs::RealFs;
 use storage::{Keyspace, MemberId};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::membership::Membership;
+use super::set_aside;
 use crate::protocol::{PeerAnswer, PeerQuestion};
 use rpc_state::state::ServerState;
 
@@ -44,16 +42,11 @@ pub(crate) async fn erase_here(keyspace: &Keyspace, state: &Arc<ServerState>) ->
     on_own_thread(&ERASING, erase).await.unwrap_or_else(|error| all_files(&error.to_string()))
 }
 
-/// The old directories that remedies have left. They may be the last copy of other writes, so nothing erases them.
+/// The set-aside folders. They may be the last copy of other writes, so nothing erases them.
 pub(super) fn kept_folders(dir: &Path) -> Vec<String> {
-    let list = || {
-        let replaced = Replacement::of(&RealFs, dir).list()?.into_iter().map(|files| files.path);
-        io::Result::Ok(replaced.chain(DivergedFiles::of(&RealFs, dir).list()?))
-    };
-
-    match list() {
-        Ok(folders) => folders.map(|folder| format!("{} (delete it by hand)", folder.display())).collect(),
-        Err(error) => vec![format!("replaced/ and diverged/ in {} ({error})", dir.display())],
+    match set_aside::list(dir) {
+        Ok(folders) => folders.iter().map(|folder| format!("{} (delete it by hand)", folder.path.display())).collect(),
+        Err(error) => vec![format!("the set-aside folders of {} ({error})", dir.display())],
     }
 }
 

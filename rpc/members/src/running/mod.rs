@@ -32,6 +32,7 @@ pub(super) mod readiness;
 mod recovery;
 mod renewals;
 pub(super) mod roll_call;
+pub(super) mod set_aside;
 pub(super) mod single;
 pub(super) mod state_comparison;
 pub(super) mod tasks;

@@ -1,10 +1,11 @@
 //! The raise of the revision with which a recovery ends, before the server serves.
 
-use storage::{Error, Keyspace, Revision};
+use storage::{Error, Keyspace, RecoveredState, Revision};
 use tracing::info;
 
+use super::node::Node;
 use super::single::SingleNode;
-use crate::start::bootstrap::{is_force_begun, spend_force};
+use crate::start::bootstrap::{begin_force, is_force_begun, spend_force};
 use crate::start_error::StartError;
 
 /// Raises the revision of a recovered store, unless another member has done so.
@@ -38,7 +39,31 @@ pub(super) async fn finish_single_recovery(node: &SingleNode) -> Result<(), Star
     }
 }
 
-async fn blocking<T: Send + 'static>(keyspace: &Keyspace, work: fn(&Keyspace) -> T) -> Result<T, StartError> {
+impl Node {
+    /// Raises the revision above a state that clients may have seen, and that this store lacks.
+    pub async fn raise_above(&self, seen: RecoveredState) -> Result<(), StartError> {
+        let keyspace = self.keyspace();
+        while keyspace.revision() <= seen.revision && !keyspace.server().is_read_only() {
+            match blocking(keyspace, move |keyspace| keyspace.server().raise_above(seen)).await?.await {
+                Ok(revision) => report(revision),
+                Err(Error::OutcomeUnknown) => keyspace.replica().caught_up().await?,
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes a single node raise its revision before it serves next, whatever its flags are then.
+    pub fn raise_at_next_start(&self) -> Result<(), StartError> {
+        let Node::Single(single) = self else { return Ok(()) };
+        single.dir.as_deref().map_or(Ok(()), begin_force)
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    keyspace: &Keyspace,
+    work: impl FnOnce(&Keyspace) -> T + Send + 'static,
+) -> Result<T, StartError> {
     let keyspace = keyspace.clone();
     let done = tokio::task::spawn_blocking(move || work(&keyspace)).await;
     done.map_err(|panic| StartError::Refused(format!("a fault, or damage to the database file: {panic}")))

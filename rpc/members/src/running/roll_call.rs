@@ -38,6 +38,8 @@ pub struct Attendee {
     /// True for the member that asks.
     pub is_here: bool,
     pub presence: Presence,
+    /// Whether a member of a cluster has `--backup-to`, if it has told.
+    pub has_backup: Option<bool>,
 }
 
 impl MemberCondition {
@@ -67,12 +69,25 @@ impl Node {
                     presence => presence,
                 },
             };
+            let has_backup = match (self, &presence) {
+                (Node::Member(member), Presence::Told(_)) => member.has_backup(id).await,
+                _ => None,
+            };
             let (name, urls) = match row.published {
                 Some(own) => (own.name, own.client_urls),
                 None => (format!("{:x}", id.0), row.peer_urls),
             };
             let is_leader = leader == Some(id);
-            Attendee { id, name, urls, is_learner: row.is_learner, is_leader, is_here: id == here, presence }
+            Attendee {
+                id,
+                name,
+                urls,
+                is_learner: row.is_learner,
+                is_leader,
+                is_here: id == here,
+                presence,
+                has_backup,
+            }
         });
         let mut attendees = join_all(attendees).await;
         attendees.sort_by(|one, other| one.name.cmp(&other.name));

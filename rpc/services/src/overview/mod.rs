@@ -3,16 +3,21 @@
 pub mod problems;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use rpc_members::Attendee;
+use rpc_members::{Attendee, SetAsideFolder};
 use rpc_net::edge::CertificateExpiry;
 use rpc_state::backup::BackupStatus;
 use rpc_state::metrics::data_limit;
 use rpc_wire::pb::sternpost::v1 as pb;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use crate::context::Context;
 use problems::{HealthFacts, HealthProblem, condition, member_state};
+
+/// The call is answered also while the disk is stalled, and then lacks what only the disk tells.
+const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Answers the call.
 #[derive(Debug)]
@@ -40,6 +45,7 @@ impl Overview {
             members: &members,
             alarms: &status.alarms,
             backup: backup.as_ref(),
+            is_backup_dropped: config.state.backup.read(|state| state.is_stopped),
             full_store: full_store.as_deref(),
             corruption: corruption.as_ref(),
             is_ballast_short: keyspace.server().is_ballast_short(),
@@ -49,18 +55,30 @@ impl Overview {
         };
         let problems = if request.asks_members { facts.problems() } else { Vec::new() };
 
+        let node = config.node.clone();
+        let lists_folders = request.asks_members;
+        let read_disk = move || {
+            let folders = if lists_folders { node.set_aside_folders().unwrap_or_default() } else { Vec::new() };
+            (folders, node.keyspace().maintenance().has_apiserver_compactor().unwrap_or_default())
+        };
+        let (folders, has_apiserver) = match timeout(DISK_TIMEOUT, spawn_blocking(read_disk)).await {
+            Ok(Ok(found)) => found,
+            _ => Default::default(),
+        };
+
         pb::OverviewResponse {
             now_ms,
             compacted: status.compacted.0,
             members: members.iter().map(member).collect(),
             problems: problems.into_iter().map(problem).collect(),
-            space: Some(self.space(full_store.unwrap_or_default())),
+            space: Some(self.space(full_store.unwrap_or_default(), has_apiserver)),
+            set_aside_folders: folders.iter().map(folder).collect(),
             backup: backup.as_ref().map(backup_reach),
             certificates: certificates.iter().map(certificate).collect(),
         }
     }
 
-    fn space(&self, full_store: String) -> pb::OverviewSpace {
+    fn space(&self, full_store: String, has_apiserver: bool) -> pb::OverviewSpace {
         let space = self.context.keyspace.maintenance().space_by_kind();
         let limit = data_limit(&self.context.keyspace, self.context.config.quota_bytes);
         let retention = self.context.config.history_retention.unwrap_or_default();
@@ -82,6 +100,8 @@ impl Overview {
             history_bytes,
             history_retention_ms: milliseconds(retention),
             full_store,
+            has_apiserver,
+            compacts_automatically: self.context.config.compacts_automatically,
         }
     }
 }
@@ -116,6 +136,14 @@ fn certificate(expiry: &CertificateExpiry) -> pb::OverviewCertificate {
         file: expiry.file.display().to_string(),
         subject: expiry.certificate.subject.clone(),
         expiry_ms: expiry.not_after_seconds().saturating_mul(1000),
+    }
+}
+
+fn folder(folder: &SetAsideFolder) -> pb::OverviewFolder {
+    pb::OverviewFolder {
+        path: folder.path.display().to_string(),
+        bytes: folder.bytes,
+        written_ms: milliseconds(folder.written.duration_since(UNIX_EPOCH).unwrap_or_default()),
     }
 }
 

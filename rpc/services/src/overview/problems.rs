@@ -39,6 +39,8 @@ pub struct HealthFacts<'a> {
     pub alarms: &'a [Alarm],
     /// `None` if the server has no backup.
     pub backup: Option<&'a BackupStatus>,
+    /// This member had a backup, and was started without one and without `--no-backup`.
+    pub is_backup_dropped: bool,
     /// The cause and the next step, if the store is full or nearly so.
     pub full_store: Option<&'a str>,
     /// The verdict on this member's files.
@@ -84,6 +86,7 @@ impl HealthFacts<'_> {
         let mut problems = Vec::from_iter(self.of_leadership());
         problems.extend(self.alarms.iter().map(|alarm| self.of_alarm(alarm)));
         problems.extend(self.members.iter().filter_map(|member| self.of_member(member)));
+        problems.extend(self.of_backup_flags());
         problems.extend(self.of_backup());
         problems.extend(self.of_space());
         if self.is_ballast_short {
@@ -126,7 +129,7 @@ impl HealthFacts<'_> {
         let raiser = raiser.map(|member| format!("Member {} raised it. ", member.name)).unwrap_or_default();
         let (kind, advice) = match alarm.kind {
             AlarmKind::NoSpace => {
-                let usual = "delete keys and run `sternpost compact`, or give the store more space; \
+                let usual = "delete keys, or give the store more space; \
                     `sternpost alarm disarm` clears an alarm that outlasts its cause";
                 ("NOSPACE", format!("Puts are refused: {}.", self.full_store.unwrap_or(usual)))
             }
@@ -173,6 +176,28 @@ impl HealthFacts<'_> {
             ),
             Presence::Told(_) => return None,
         })
+    }
+
+    /// Only the leader uploads, so the backup stops whenever a member without the flag leads.
+    fn of_backup_flags(&self) -> Vec<HealthProblem> {
+        if !self.members.iter().any(|member| member.has_backup == Some(true)) {
+            let advice = "This store had a continuous backup. Give it --backup-to again, or confirm with --no-backup.";
+            return Vec::from_iter(
+                self.is_backup_dropped.then(|| HealthProblem::grave("the backup has stopped", advice)),
+            );
+        }
+
+        let problem = |member: &Attendee| {
+            let headline = format!("{} lacks --backup-to", member.name);
+            let remedy = "Restart it with the --backup flags of the other members.";
+            if member.is_leader {
+                HealthProblem::grave(headline, format!("It leads, so the backup has stopped. {remedy}"))
+            } else {
+                HealthProblem::mild(headline, format!("The backup stops if it becomes the leader. {remedy}"))
+            }
+        };
+        let lacks_flag = |member: &&Attendee| member.has_backup == Some(false) && !member.is_learner;
+        self.members.iter().filter(lacks_flag).map(problem).collect()
     }
 
     /// The error of an upload may name bucket and account, which not every user may know. So it stays in the log.
@@ -247,6 +272,7 @@ mod tests {
             is_leader: id == 1,
             is_here: id == 1,
             presence,
+            has_backup: None,
         };
         (1..).zip([("a", Presence::Told(sound())), ("b", b), ("c", c)]).map(member).collect()
     }
@@ -256,6 +282,7 @@ mod tests {
             members,
             alarms: &[],
             backup: None,
+            is_backup_dropped: false,
             full_store: None,
             corruption: None,
             is_ballast_short: false,
@@ -329,6 +356,23 @@ mod tests {
             let backup =
                 BackupStatus { interval: Duration::from_secs(10), lag: Duration::from_secs(lag_seconds), extent };
             assert_eq!(headlines(&HealthFacts { backup: Some(&backup), ..facts(&members) }), expected);
+        }
+    }
+
+    #[test]
+    fn a_member_without_the_backup_of_the_others_is_named_and_is_grave_while_it_leads() {
+        for (flags, expected, is_grave) in [
+            ([false, true, true], "a lacks --backup-to", true),
+            ([true, true, false], "c lacks --backup-to", false),
+            ([true; 3], "", false),
+            ([false; 3], "", false),
+        ] {
+            let mut members = cluster(Presence::Told(sound()), Presence::Told(sound()));
+            for (member, has_flag) in members.iter_mut().zip(flags) {
+                member.has_backup = Some(has_flag);
+            }
+            assert_eq!(headlines(&facts(&members)), expected);
+            assert_eq!(facts(&members).problems().iter().any(|problem| problem.grave), is_grave);
         }
     }
 

@@ -394,6 +394,7 @@ mod tests {
             progress_interval: Duration::ZERO,
             quota_bytes: -1,
             history_retention: None,
+            compacts_automatically: false,
             state: state(),
             tokens: Arc::clone(node.tokens()),
             node,

@@ -36,12 +36,21 @@ pub struct Tickets {
     pub full_snapshot: u64,
 }
 
+/// Another store owns or contests the prefix.
+#[derive(Clone, Debug)]
+pub struct PrefixConflict {
+    why: String,
+    logged: Instant,
+}
+
 #[derive(Debug, Default)]
 pub struct BackupState {
     /// `None` while the server has no backup.
     settings: Option<BackupSettings>,
     /// The store had a backup, has none now, and the operator has not confirmed that.
     pub is_stopped: bool,
+    /// The server has passed its start, with or without a backup.
+    pub has_served: bool,
     /// The newest timeline that this member knows.
     pub timeline: Option<TimelineKey>,
     pub is_writer: bool,
@@ -61,8 +70,7 @@ pub struct BackupState {
     pub bytes: u64,
     pub holes: u64,
     pub failed_prunings: u64,
-    /// Set while another store owns or contests the prefix: the time at which that was last logged.
-    pub conflict: Option<Instant>,
+    pub conflict: Option<PrefixConflict>,
     /// A leader with other settings has written, perhaps for other recipients, so the next writer begins with a full
     /// snapshot.
     pub needs_full_snapshot: bool,
@@ -73,6 +81,13 @@ pub struct BackupState {
 }
 
 impl BackupState {
+    /// Keeps the newer of two timelines.
+    pub fn learn_timeline(&mut self, other: Option<TimelineKey>) {
+        if other.as_ref().map(|timeline| timeline.id) > self.timeline.as_ref().map(|timeline| timeline.id) {
+            self.timeline = other;
+        }
+    }
+
     fn lag(&self) -> Duration {
         self.covered_at.map_or(Duration::ZERO, |at| at.elapsed())
     }
@@ -137,9 +152,11 @@ impl SharedBackupState {
     pub fn set_conflict(&self, why: Option<&str>) {
         let mut is_news = false;
         self.change(|state| {
-            let recent = state.conflict.filter(|logged| logged.elapsed() < REMINDER_INTERVAL);
+            let logged = state.conflict.as_ref().map(|conflict| conflict.logged);
+            let recent = logged.filter(|logged| logged.elapsed() < REMINDER_INTERVAL);
             is_news = recent.is_none();
-            state.conflict = why.map(|_| recent.unwrap_or_else(Instant::now));
+            let logged = recent.unwrap_or_else(Instant::now);
+            state.conflict = why.map(|why| PrefixConflict { why: why.to_owned(), logged });
         });
         if let Some(why) = why.filter(|_| is_news) {
             error!(%why, "another store owns or contests the prefix of the backup");
@@ -205,6 +222,24 @@ impl SharedBackupState {
         outcome(&state).expect("it was waited for")
     }
 
+    /// As `upload_now`, for a user: it also fails unless this store is the only owner of the prefix. It lists the bucket,
+    /// because the writer learns of a hand-over only at its next poll.
+    pub async fn back_up_now(&self, with_full_snapshot: bool) -> Result<Revision, String> {
+        let revision = self.upload_now(with_full_snapshot).await?;
+        let own = self.read(|state| state.settings.clone().zip(state.timeline.as_ref().map(|timeline| timeline.id)));
+        let (settings, timeline) = own.expect("an upload has settings and a timeline");
+
+        let look = move || settings.bucket.outline().map(|catalog| settings.conflict_for(&catalog, timeline));
+        // If the listing fails, the upload is done all the same, and the writer's last finding stands.
+        if let Ok(Ok(conflict)) = tokio::task::spawn_blocking(look).await {
+            self.set_conflict(conflict.as_deref());
+        }
+        match self.read(|state| state.conflict.clone()) {
+            Some(conflict) => Err(conflict.why),
+            None => Ok(revision),
+        }
+    }
+
     /// Waits until the backup no longer pins versions below a compacted revision. If the bucket does not take them in
     /// time, the backup gets a hole. Dropping the future cancels nothing.
     pub async fn release_below(&self, compacted: Revision) {
@@ -242,9 +277,7 @@ impl SharedBackupState {
                 is_news = state.differing.insert(member);
                 state.needs_full_snapshot |= report.written.is_some() && !state.is_writer;
             }
-            if report.line.as_ref().map(|timeline| timeline.id) > state.timeline.as_ref().map(|timeline| timeline.id) {
-                state.timeline = report.line;
-            }
+            state.learn_timeline(report.line);
             if let Some((extent, lag)) = report.written.filter(|_| !state.is_writer) {
                 state.extent = extent;
                 state.covered_at = Instant::now().checked_sub(lag).or(state.covered_at);

@@ -3,18 +3,20 @@
 //! The timeline is not in the WAL, so releases without a backup can run beside this one, and ignore the file. A
 //! directory without the file is a stranger to any prefix that has a backup.
 //!
-//! The file has no format number, and a release takes a file that it cannot read for a missing one. So any change but
-//! an optional field needs a new file name.
+//! The file has no format number, and a release takes a file that it cannot read for a missing one. So a change of
+//! `Writes`, but for an optional field, needs a new file name. A new kind of record makes the directory a stranger to an
+//! earlier release.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::time::UNIX_EPOCH;
 
-use archive::{TimelineKey, TimelineParent};
+use archive::{TimelineId, TimelineKey, TimelineParent};
 use serde::{Deserialize, Serialize};
 use storage::dir::Entry;
+
+use crate::file_id::FileId;
 
 /// How a data directory relates to a timeline.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -24,36 +26,34 @@ pub enum TimelineRecord {
     Writes {
         line: TimelineKey,
         #[serde(flatten)]
-        directory: DirectoryId,
+        directory: FileId,
     },
     /// The directory has left this timeline.
-    Left(archive::TimelineId),
+    Left(TimelineId),
+    /// The directory was rolled back, and lacks revisions of this timeline.
+    Diverged(TimelineId),
     /// The directory was restored from this timeline.
     Restored(TimelineParent),
+    /// The directory has served before it knew who owns the prefix, so no later start of it is a first one.
+    Served {
+        parent: Option<TimelineParent>,
+        #[serde(flatten)]
+        directory: FileId,
+    },
     /// The directory is a copy of one that wrote this timeline. The file says `Writes`.
     #[serde(skip)]
     Copied(TimelineKey),
 }
 
-/// Tells a directory from its copies.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct DirectoryId {
-    inode: u64,
-    /// The inode alone is not enough: the roots of two volumes have the same. Some file systems lack this time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    created_ns: Option<u64>,
-}
-
-impl DirectoryId {
-    fn of(dir: &Path) -> io::Result<DirectoryId> {
-        let metadata = fs::metadata(dir)?;
-        let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        Ok(DirectoryId { inode: metadata.ino(), created_ns: created.and_then(|time| time.as_nanos().try_into().ok()) })
-    }
-
-    fn is_of(self, dir: &Path) -> bool {
-        let Ok(found) = DirectoryId::of(dir) else { return false };
-        found.inode == self.inode && found.created_ns.zip(self.created_ns).is_none_or(|(found, own)| found == own)
+impl TimelineRecord {
+    /// The timeline that this store has written. A restored store has written none.
+    pub fn written_timeline(&self) -> Option<TimelineId> {
+        match self {
+            TimelineRecord::Writes { line, .. } | TimelineRecord::Copied(line) => Some(line.id),
+            TimelineRecord::Left(timeline) | TimelineRecord::Diverged(timeline) => Some(*timeline),
+            TimelineRecord::Served { parent, .. } => parent.map(|parent| parent.timeline),
+            TimelineRecord::Restored(_) => None,
+        }
     }
 }
 
@@ -61,6 +61,7 @@ impl DirectoryId {
 pub fn read(dir: &Path) -> Option<TimelineRecord> {
     match stored(dir)? {
         TimelineRecord::Writes { line, directory } if !directory.is_of(dir) => Some(TimelineRecord::Copied(line)),
+        TimelineRecord::Served { directory, .. } if !directory.is_of(dir) => None,
         record => Some(record),
     }
 }
@@ -69,18 +70,18 @@ fn stored(dir: &Path) -> Option<TimelineRecord> {
     serde_json::from_slice(&fs::read(Entry::BackupLine.path(dir)).ok()?).ok()
 }
 
-/// Records `dir` anew if the record lacks its time of creation, or if the files have moved from their directory into
-/// `dir`, its folder `member`. Otherwise that move would look like a copy.
+/// Records `dir` anew if its id has changed in part, or if the files have moved from their directory into `dir`, its
+/// folder `member`. Otherwise that move would look like a copy.
 pub fn update_directory(dir: &Path) -> io::Result<()> {
     let Some(TimelineRecord::Writes { line, directory }) = stored(dir) else { return Ok(()) };
     let has_moved = dir.ends_with(Entry::EtcdMember) && dir.parent().is_some_and(|former| directory.is_of(former));
-    let lacks_time = directory.is_of(dir) && directory.created_ns < DirectoryId::of(dir)?.created_ns;
+    let is_outdated = directory.is_of(dir) && directory != FileId::of(dir)?;
 
-    if has_moved || lacks_time { keep_timeline(dir, &line) } else { Ok(()) }
+    if has_moved || is_outdated { keep_timeline(dir, &line) } else { Ok(()) }
 }
 
 pub fn keep_timeline(dir: &Path, timeline: &TimelineKey) -> io::Result<()> {
-    write(dir, &TimelineRecord::Writes { line: timeline.clone(), directory: DirectoryId::of(dir)? })
+    write(dir, &TimelineRecord::Writes { line: timeline.clone(), directory: FileId::of(dir)? })
 }
 
 /// Makes the next start begin a new timeline. A copy stays a copy.

@@ -35,6 +35,8 @@ pub struct FullStore {
     pub cause: FullCause,
     /// The compacted revision when the cause was found. A later compaction may have changed the cause.
     pub compacted: Revision,
+    /// The server compacts early, so the user need not. A compaction by hand would drop the kept history.
+    pub compacts_early: bool,
 }
 
 /// What fills a store.
@@ -163,7 +165,11 @@ impl FullStore {
     pub fn advice(&self, may_see_keys: bool) -> String {
         let (limit, enlarge) =
             if self.by_volume { ("volume", "enlarge the volume") } else { ("quota", "raise --quota-backend-bytes") };
+        let and_compact = if self.compacts_early { "" } else { " and run `sternpost compact`" };
         match &self.cause {
+            FullCause::Revisions if self.compacts_early => {
+                format!("old revisions fill the {limit}; the server compacts them, so try again shortly, or {enlarge}")
+            }
             FullCause::Revisions => format!(
                 "old revisions fill the {limit}; run `sternpost compact`; \
                  with --auto-compaction-retention and --early-compaction, the server frees them by itself"
@@ -174,7 +180,7 @@ impl FullStore {
             FullCause::OtherFiles(bytes, total) => {
                 let [bytes, total] = [bytes, total].map(|bytes| size::text(*bytes));
                 format!(
-                    "other programs' files fill the volume ({bytes} of {total}, with any in replaced/ and diverged/); delete some, or {enlarge}"
+                    "other programs' files fill the volume ({bytes} of {total}, with any set-aside folders); delete some, or {enlarge}"
                 )
             }
             FullCause::LiveData(LargestPrefix { prefix, keys, bytes }) if may_see_keys => {
@@ -186,12 +192,12 @@ impl FullStore {
                 let amount = size::text(*bytes);
                 format!(
                     "live data fills the {limit}; the largest part is {location} ({amount}, {keys} keys); \
-                     delete keys there and run `sternpost compact`, or {enlarge}"
+                     delete keys there{and_compact}, or {enlarge}"
                 )
             }
             FullCause::LiveData(_) => format!(
                 "live data fills the {limit}; `sternpost top` shows the largest prefixes; \
-                 delete keys and run `sternpost compact`, or {enlarge}"
+                 delete keys{and_compact}, or {enlarge}"
             ),
         }
     }

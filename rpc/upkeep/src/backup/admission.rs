@@ -1,9 +1,11 @@
 //! Settles whether this store may write to the prefix, and on which timeline.
 //!
-//! A copied directory knows that it is one, and uploads to an owned prefix only after a hand-over. But a store cannot
-//! tell a restart from a cloned volume, nor a restore from a drill. So it writes a question into the bucket and waits.
-//! A running owner sees the question, and refuses it. This wait delays the first upload after a start. A new leader of
-//! a running cluster does not ask.
+//! A restored or copied directory knows that it is one, and uploads to an owned prefix only after a hand-over. But a store
+//! cannot tell a restart from a cloned volume. So it writes a question into the bucket and waits. A running owner sees the
+//! question, and refuses it. This wait delays the first upload after a start. A new leader of a running cluster does not
+//! ask, and neither does the new store of a hand-over.
+//!
+//! A store that is denied asks too, without waiting. Until the owner answers, `backup list` and `backup check` fail.
 
 use std::thread;
 use std::time::Duration;
@@ -12,8 +14,8 @@ use archive::{
     Admission, ArchiveError, Catalog, Claim, Resumption, StoreOrigin, TimelineKey, TimelineObjects, TimelineParent,
     TimelinePart,
 };
+use rpc_state::backup::BackupSettings;
 use rpc_state::backup::timeline_file::TimelineRecord;
-use storage::shell::quoted;
 use storage::{Revision, SystemEntropy};
 use tracing::{info, warn};
 
@@ -66,9 +68,7 @@ impl AdmissionAttempt<'_> {
         let work = self.work;
         // Another member may know a newer timeline.
         work.runtime.block_on(work.node.exchange_backup_reports());
-        let has_had_backup = work.shared.read(|state| state.timeline.is_some())
-            || matches!(work.timeline_record, Some(TimelineRecord::Copied(_) | TimelineRecord::Left(_)));
-        if has_had_backup {
+        if work.shared.read(|state| state.timeline.is_some()) {
             work.settings.bucket.forbid_creation();
         }
 
@@ -79,7 +79,7 @@ impl AdmissionAttempt<'_> {
         for _ in 0..LISTINGS_MAX {
             let assessment = self.assess()?;
             let catalog = &assessment.catalog;
-            let is_untouched = catalog.is_empty() && catalog.claims.is_empty();
+            let is_free = (catalog.is_empty() && catalog.claims.is_empty()) || catalog.ownership.awaits_new_store();
             let own = work.shared.read(|state| state.timeline.clone());
             match (catalog.admission(assessment.origin), own) {
                 (Admission::Resume, Some(timeline)) if may_resume || asked.is_some() => {
@@ -105,7 +105,7 @@ impl AdmissionAttempt<'_> {
                     self.claim(catalog, Claim::Contest(timeline.id))?;
                     may_resume = true;
                 }
-                (Admission::Succeed | Admission::Contest, _) if asked.is_none() && !is_untouched => {
+                (Admission::Succeed | Admission::Contest, _) if asked.is_none() && !is_free => {
                     asked = Some(self.ask(&assessment, None)?);
                 }
                 (admission @ (Admission::Succeed | Admission::Contest), own) => {
@@ -154,14 +154,10 @@ impl AdmissionAttempt<'_> {
                 (StoreOrigin::Diverged(key.id), child_of(key.id))
             }
             (Some(key), _) if is_misdated => (StoreOrigin::Continues(key.id), child_of(key.id)),
-            (Some(key), _) => (
-                StoreOrigin::Writes { timeline: key.id, parent: key.parent.map(|parent| parent.timeline) },
-                if stored.is_some() { child_of(key.id) } else { key.parent },
-            ),
-            (None, Some(TimelineRecord::Restored(parent))) => (StoreOrigin::Restored(parent.timeline), Some(*parent)),
-            (None, Some(TimelineRecord::Left(timeline))) => (StoreOrigin::Continues(*timeline), child_of(*timeline)),
-            (None, Some(TimelineRecord::Copied(timeline))) => (StoreOrigin::Unknown, child_of(timeline.id)),
-            (None, _) => (StoreOrigin::Unknown, None),
+            (Some(key), _) => {
+                (StoreOrigin::Writes(key.id), if stored.is_some() { child_of(key.id) } else { key.parent })
+            }
+            (None, record) => origin_by_record(record.as_ref(), &work.settings, current),
         };
         Ok(Assessment { catalog, stored, current, origin, parent })
     }
@@ -173,7 +169,9 @@ impl AdmissionAttempt<'_> {
         current: Revision,
     ) -> Result<bool, ArchiveError> {
         let resumption = Resumption::of_objects(stored, key, &self.work.keyspace().server().hold_changes(), current)?;
-        Ok(self.diverged == Some(key.id) || matches!(resumption, Resumption::Diverged(_)))
+        // A start that found this has raised the revision since, so the objects no longer show it.
+        let was_found = matches!(self.work.timeline_record, Some(TimelineRecord::Diverged(other)) if other == key.id);
+        Ok(was_found || self.diverged == Some(key.id) || matches!(resumption, Resumption::Diverged(_)))
     }
 
     /// A new timeline, which the store does not use yet.
@@ -215,24 +213,18 @@ impl AdmissionAttempt<'_> {
 
     /// Returns the message for the operator. The store gets a timeline, so that a hand-over can name it.
     fn deny(&self, assessment: &Assessment) -> Result<String, ArchiveError> {
+        let catalog = &assessment.catalog;
         let timeline = match assessment.origin {
-            StoreOrigin::Writes { timeline, .. } => timeline,
-            _ => self.candidate(assessment).and_then(|timeline| self.adopt(timeline.clone()).map(|()| timeline.id))?,
+            StoreOrigin::Writes(timeline) => timeline,
+            _ => {
+                let candidate = self.candidate(assessment)?;
+                let timeline = candidate.id;
+                self.claim(catalog, Claim::Ask { timeline, resumes: None })?;
+                self.adopt(candidate)?;
+                timeline
+            }
         };
-
-        let bucket = &self.work.settings.bucket;
-        let ownership = &assessment.catalog.ownership;
-        let owner = match ownership.owners().find(|owner| ownership.admits(*owner)) {
-            Some(owner) => format!("the store of the timeline {owner}"),
-            None => "the next new store".to_owned(),
-        };
-        let is_copy = matches!(self.work.timeline_record, Some(TimelineRecord::Copied(_)));
-        let store = if is_copy { "this store, whose directory was copied or moved," } else { "this store" };
-        Ok(format!(
-            "{bucket} belongs to {owner}, so {store} uploads nothing; give it another --backup-to, \
-             or, if it is production, run `sternpost backup hand-over {} --line {timeline}`",
-            quoted(bucket.to_string())
-        ))
+        Ok(self.work.settings.conflict_for(catalog, timeline).unwrap_or_default())
     }
 
     fn claim(&self, catalog: &Catalog, claim: Claim) -> Result<(), ArchiveError> {
@@ -254,6 +246,26 @@ impl AdmissionAttempt<'_> {
     /// A member that no longer leads must not speak for the store.
     fn check_cancelled(&self) -> Result<(), ArchiveError> {
         if self.context.is_wanted() { Ok(()) } else { Err(ArchiveError::Cancelled) }
+    }
+}
+
+/// The origin of a store that knows no timeline of its own, and the parent of the one that it would begin.
+pub(super) fn origin_by_record(
+    record: Option<&TimelineRecord>,
+    settings: &BackupSettings,
+    current: Revision,
+) -> (StoreOrigin, Option<TimelineParent>) {
+    let child_of = |timeline| Some(TimelineParent { timeline, revision: current });
+    match record {
+        Some(TimelineRecord::Restored(parent)) if settings.restores_with.is_some() => {
+            (StoreOrigin::Restored(parent.timeline), Some(*parent))
+        }
+        Some(TimelineRecord::Restored(parent)) => (StoreOrigin::Unknown, Some(*parent)),
+        Some(TimelineRecord::Served { parent, .. }) => (StoreOrigin::Unknown, *parent),
+        Some(TimelineRecord::Left(timeline)) => (StoreOrigin::Continues(*timeline), child_of(*timeline)),
+        Some(TimelineRecord::Diverged(timeline)) => (StoreOrigin::Diverged(*timeline), child_of(*timeline)),
+        Some(TimelineRecord::Copied(timeline)) => (StoreOrigin::Unknown, child_of(timeline.id)),
+        Some(TimelineRecord::Writes { .. }) | None => (StoreOrigin::Unknown, None),
     }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! This module is the schedule. The objects and their format are in the crate `archive`, which also defines the terms.
 //!
+//! Before the server serves, `start_check` compares its directory with the bucket. Then:
+//!
 //! 1. `start` pins the changes that the bucket may lack, so that no compaction deletes them.
 //! 2. `admission` settles whether this store may write to the prefix, and on which timeline.
 //! 3. `timeline_writer` decides when a full snapshot or a round begins. A **round** brings the backup up to the store's
@@ -22,6 +24,7 @@ mod limits;
 mod owner_watch;
 mod review;
 mod start;
+mod start_check;
 mod timeline_writer;
 mod work;
 
@@ -37,7 +40,6 @@ use rpc_members::Node;
 use rpc_state::backup::BackupSettings;
 use rpc_state::backup::timeline_file::{self, TimelineRecord};
 use rpc_state::state::ServerState;
-use storage::shell::quoted;
 use storage::{Keyspace, Revision};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
@@ -46,6 +48,7 @@ use tracing::{error, info, warn};
 
 use crate::backup::work::{BackupWork, TICK};
 use start::WriterStart;
+pub use start_check::StartCheck;
 use timeline_writer::TimelineWriter;
 
 /// The time between two exchanges with the other members.
@@ -69,20 +72,16 @@ impl RunningBackup {
     /// How long a stop waits for the upload of the last incremental.
     pub const LAST_UPLOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
+    /// Call it after the [`StartCheck`], which has read the timeline.
     pub fn start(node: &Node, settings: &BackupSettings, dir: &Path, state: &ServerState) -> RunningBackup {
         let shared = state.backup.clone();
-        if let Err(error) = timeline_file::update_directory(dir) {
-            warn!(%error, "cannot update the file backup-line; the backup may need `sternpost backup hand-over`");
-        }
         let timeline_record = timeline_file::read(dir);
-        let saved = if let Some(TimelineRecord::Writes { line: timeline, .. }) = &timeline_record {
-            Some(timeline)
-        } else {
-            None
+        let saved = match &timeline_record {
+            Some(TimelineRecord::Writes { line, .. }) => Some(line.id),
+            // This record must stay until the store has a newer timeline.
+            Some(TimelineRecord::Diverged(timeline)) => Some(*timeline),
+            _ => None,
         };
-        let saved = saved
-            .inspect(|timeline| shared.change(|state| state.timeline = Some((*timeline).clone())))
-            .map(|timeline| timeline.id);
         let bucket = &settings.bucket;
         info!(to = %bucket, encrypted = settings.recipients.is_some(), credentials = bucket.credentials(), "backing up");
         let work = Arc::new(BackupWork {
@@ -212,10 +211,7 @@ impl BackupWork {
 
     /// Tells the operator if another store contests the prefix that this one writes `timeline` to.
     fn report_conflict(&self, catalog: &Catalog, timeline: TimelineId) {
-        let bucket = quoted(self.settings.bucket.to_string());
-        let advice =
-            format!("if this store is production, run `sternpost backup hand-over {bucket} --line {timeline}`");
-        self.shared.set_conflict(catalog.conflict().map(|conflict| format!("{conflict}; {advice}")).as_deref());
+        self.shared.set_conflict(self.settings.conflict_for(catalog, timeline).as_deref());
     }
 
     /// Logs and counts a hole.

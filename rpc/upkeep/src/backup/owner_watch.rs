@@ -20,6 +20,8 @@ pub(super) struct OwnerWatch<'a> {
     pub(super) work: &'a BackupWork,
     pub(super) timeline: TimelineId,
     pub(super) seen: ClaimLog,
+    /// A store that asked before this watch began, as during a change of the leader, and has no answer yet.
+    pub(super) applicant: Option<TimelineId>,
 }
 
 /// What one poll has found.
@@ -64,6 +66,11 @@ impl OwnerWatch<'_> {
     }
 
     fn poll(&mut self, context: &JobContext) -> Result<Finding, ArchiveError> {
+        if let Some(applicant) = self.applicant {
+            self.refuse(&self.seen, applicant, context)?;
+            self.applicant = None;
+        }
+
         let bucket = &self.work.settings.bucket;
         if !bucket.may_have_claims_after(&self.seen)? {
             return Ok(Finding::Nothing);

@@ -105,7 +105,8 @@ impl TimelineWriter {
         let watching = Arc::clone(work);
         let watched = timeline.id;
         let owner_watch = Job::begin(move |context| {
-            OwnerWatch { work: &watching, timeline: watched, seen: catalog.claims }.run(context);
+            let applicant = catalog.claims.applicant();
+            OwnerWatch { work: &watching, timeline: watched, seen: catalog.claims, applicant }.run(context);
             Ok(())
         });
         TimelineWriter {

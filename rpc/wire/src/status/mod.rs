@@ -409,6 +409,14 @@ pub fn not_erased(remains: &[String]) -> Status {
     ))
 }
 
+/// The database file was defragmented, but these files were not erased.
+pub fn defragmented_in_part(remains: &[String]) -> Status {
+    Status::failed_precondition(format!(
+        "the database file is defragmented, but compacted values may still be in {}; remove the cause and run defrag again",
+        remains.join("; in ")
+    ))
+}
+
 /// A member is to be added to a single node that does not serve its peer URLs.
 pub fn second_member(why: &str) -> Status {
     Status::unimplemented(format!("etcdserver: this server serves no peer URL, so it cannot add a member: {why}"))

@@ -6,6 +6,7 @@ mod layout;
 mod migration;
 mod nesting;
 mod replacement;
+mod set_aside;
 mod state;
 
 use std::collections::BTreeMap;

@@ -52,6 +52,17 @@ impl ServerHandle<'_> {
         self.raise(recovered.unwrap_or(current), current)
     }
 
+    /// The same for a store that lacks `seen`, a state that its clients may know.
+    pub fn raise_above(self, seen: RecoveredState) -> Pending<Revision> {
+        let current = current_state(&self.0.inner.shared.published());
+        self.raise(seen, current)
+    }
+
+    /// True if a recovery has asked for a raise, and no start has logged it yet.
+    pub fn awaits_raise(self) -> bool {
+        self.0.inner.shared.published().pending_raise.is_some()
+    }
+
     fn raise(self, recovered: RecoveredState, current: RecoveredState) -> Pending<Revision> {
         let now_ms = self.0.inner.shared.clock.wall_ms();
         let to = recovered.or_higher(current, now_ms).raised(now_ms);

@@ -122,6 +122,12 @@ impl Access {
         self.users.get(name).map(Arc::as_ref).ok_or(AccessError::UserNotFound)
     }
 
+    /// True if a user's password is known to be the one that it had when authentication was enabled. An import or a
+    /// restore does not know that.
+    pub fn has_first_password(&self, name: &str) -> bool {
+        self.user(name).is_ok_and(|user| self.enabled_at.is_some_and(|enabled_at| user.password_at < enabled_at))
+    }
+
     /// A role. Errors: `RoleNotFound`.
     pub fn role(&self, name: &str) -> Judged<&Role> {
         self.roles.get(name).map(Arc::as_ref).ok_or(AccessError::RoleNotFound)

@@ -1,9 +1,7 @@
-//! `sternpost backup check`: reads every object, restores into a temporary directory, and compares.
+//! `sternpost backup check`: reads every object, restores into a temporary store, and compares.
 
 use std::io::{Write, stdout};
 use std::time::Duration;
-
-use storage::Environment;
 
 use archive::{Catalog, Moment, Reader, TimelineCheck, TimelineId, TimelineObjects};
 use clap::Args;
@@ -57,12 +55,8 @@ fn attempt(
     max_age: Duration,
 ) -> Result<Option<String>, CommandError> {
     let catalog = source.bucket.complete(source.catalog()?, since_ms).map_err(explain)?;
-    let conflict = catalog.conflict().filter(|_| chosen.is_none());
-    let mut faults: Vec<String> = conflict.iter().map(ToString::to_string).collect();
-    let idle_owners = catalog.ownership.owners().filter(|owner| chosen.is_none() && catalog.timeline(*owner).is_none());
-    faults.extend(idle_owners.map(|owner| {
-        format!("the prefix belongs to timeline {owner}, which has uploaded nothing; if no store has it, hand the prefix over again")
-    }));
+    let owner_fault = if chosen.is_none() { catalog.owner_fault() } else { None };
+    let mut faults = Vec::from_iter(owner_fault.map(|fault| fault.to_string()));
     let is_checked = |timeline: &&TimelineObjects| {
         catalog.ownership.is_current(timeline.id) && chosen.is_none_or(|id| id == timeline.id)
     };
@@ -112,8 +106,7 @@ fn check_timeline(
     let scratch = std::env::temp_dir();
     let reader = Reader { bucket: &source.bucket, identities: &source.identities, scratch: &scratch };
     let mut progress = ProgressLines::expecting(timeline.objects.iter().map(|object| object.bytes).sum());
-    let checked =
-        archive::check_timeline(&reader, catalog, timeline, &Environment::system(), &mut |event| progress.show(event));
+    let checked = archive::check_timeline(&reader, catalog, timeline, &mut |event| progress.show(event));
     drop(progress);
     let mut checked = checked.map_err(explain)?;
     let report = &mut checked.report;

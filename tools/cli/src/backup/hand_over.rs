@@ -15,7 +15,7 @@ pub(crate) struct HandOverArgs {
     /// The timeline of that store, as its log or `sternpost backup list` prints it
     #[arg(long, value_name = "TIMELINE", value_parser = str::parse::<TimelineId>)]
     line: Option<TimelineId>,
-    /// Give the prefix to the next store that starts on it, even an empty one
+    /// Give the prefix to the next store that starts on it: a restored, a moved or an empty one
     #[arg(long)]
     new_store: bool,
 }

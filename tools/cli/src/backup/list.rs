@@ -4,7 +4,7 @@ use archive::{Catalog, StoredObject, TimelineObjects};
 
 use super::size;
 use super::source::{BackupSource, explain};
-use crate::console::counted;
+use crate::console::{counted, summarize};
 use crate::error::CommandError;
 
 pub(super) fn run(source: &BackupSource) -> Result<String, CommandError> {
@@ -13,9 +13,11 @@ pub(super) fn run(source: &BackupSource) -> Result<String, CommandError> {
         .timelines()
         .filter(|timeline| !timeline.objects.is_empty())
         .map(|timeline| describe(source, &catalog, timeline));
-    let mut parts = timelines.collect::<Result<Vec<_>, _>>()?;
-    parts.extend(catalog.conflict().map(|conflict| format!("CONFLICT {conflict}")));
-    Ok(parts.join("\n\n"))
+    let listing = timelines.collect::<Result<Vec<_>, _>>()?.join("\n\n");
+    let Some(fault) = catalog.owner_fault() else { return Ok(listing) };
+
+    summarize(listing);
+    Err(fault.to_string().into())
 }
 
 fn describe(source: &BackupSource, catalog: &Catalog, timeline: &TimelineObjects) -> Result<String, CommandError> {
@@ -25,7 +27,9 @@ fn describe(source: &BackupSource, catalog: &Catalog, timeline: &TimelineObjects
         heading.extend(parent.map(|parent| format!(", after revision {} of {}", parent.revision, parent.timeline)));
     }
     let mut rows = vec![heading];
-    if catalog.ownership.is_current(timeline.id) {
+    if catalog.ownership.is_current(timeline.id) && catalog.conflict().is_some() {
+        rows.push("  CONFLICT       its store contests the prefix with another".to_owned());
+    } else if catalog.ownership.admits(timeline.id) {
         rows.push("  current        its store owns the prefix".to_owned());
     }
     let mut holes = timeline.holes().into_iter();

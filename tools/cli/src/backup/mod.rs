@@ -31,7 +31,7 @@ Credentials come from the cloud's usual variables, such as AWS_ACCESS_KEY_ID and
 #[derive(Subcommand)]
 #[command(after_help = HELP)]
 pub(super) enum BackupCommand {
-    /// Print the timelines, times, revisions, holes and size of a backup; needs no key
+    /// Print the timelines, times, revisions, holes and size of a backup; needs no key, and fails unless one store owns it
     List(BucketArgs),
     /// Read every object, restore into $TMPDIR and compare; a hole or a backup that has stopped is a failure too
     Check(check::CheckArgs),

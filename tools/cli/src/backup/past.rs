@@ -1,8 +1,11 @@
-//! Takes the past for `history`, `show`, `diff`, `undo` and `dump` from a backup or a snapshot, in a temporary directory.
+//! Takes the past for `history`, `show`, `diff`, `undo` and `dump` from a backup or a snapshot, in a temporary store.
 
 use std::path::Path;
 
-use archive::{ArchiveError, Catalog, Download, Moment, Reader, RestorePlan, RestoreRequest, TimelineId, TimelinePart};
+use archive::{
+    ArchiveError, Catalog, Download, Moment, Reader, RestorePlan, RestoreRequest, TemporaryStore, TimelineId,
+    TimelinePart,
+};
 use clap::Args;
 use storage::fs::RealFs;
 use storage::{Environment, Import, Keyspace, Options, SnapshotFile};
@@ -110,9 +113,8 @@ pub(crate) fn of_snapshot(file: &Path, prefix: &str, at: Option<When>) -> Result
         return Err(CommandError::AfterSnapshot(when::moment(end)));
     }
 
-    let temp_dir = tempfile::tempdir().map_err(|error| format!("cannot make a directory in TMPDIR: {error}"))?;
-
-    let client = open_temporary(temp_dir.path(), |dir, options, environment| {
+    let scratch = std::env::temp_dir();
+    let client = open_temporary(&scratch, |dir, options, environment| {
         let mut import = Import::begin(dir, info.compacted, options, environment)?;
         snapshot.each_change(
             |change| if change.key.starts_with(prefix.as_bytes()) { import.add(change) } else { Ok(()) },
@@ -120,6 +122,12 @@ pub(crate) fn of_snapshot(file: &Path, prefix: &str, at: Option<When>) -> Result
         snapshot.each_mark(|(time_ms, revision)| import.add_mark(time_ms, revision))?;
         // An import dates its own revision with the present time.
         import.finish(info.revision.next(), &[]).map(drop)
+    });
+    let client = client.map_err(|error| match error {
+        storage::Error::Io { .. } | storage::Error::NoSpace => {
+            CommandError::from(format!("{error}; temporary files lie in {}, or in TMPDIR", scratch.display()))
+        }
+        other => other.into(),
     })?;
     Ok((client, info.revision.0))
 }
@@ -187,28 +195,25 @@ fn check_owner(
 }
 
 fn restore(reader: &Reader<'_>, download: &Download, need: &PastNeed) -> Result<ApiClient, ArchiveError> {
-    let temp_dir = reader.temporary_directory()?;
-    open_temporary(temp_dir.path(), |dir, options, environment| {
+    open_temporary(reader.scratch, |dir, options, environment| {
         download.restore_history(dir, &|key| is_wanted(need, key), options, environment)
     })
     .map_err(|error| reader.blame_scratch(error))
 }
 
-/// Lets `fill` make a data directory in `temp_dir`, and opens it.
+/// Lets `fill` make a data directory on the volume of `scratch`, and opens it.
 fn open_temporary<E: From<storage::Error>>(
-    temp_dir: &Path,
+    scratch: &Path,
     fill: impl FnOnce(&Path, &Options, &Environment) -> Result<(), E>,
 ) -> Result<ApiClient, E> {
-    let dir = temp_dir.join("data");
-    let environment = Environment::system();
+    let TemporaryStore { dir, environment } = TemporaryStore::on(scratch);
     let mut options = Options::for_directory(environment.fs.as_ref(), &dir);
     options.ballast_bytes = 0;
     options.quota_bytes = None;
     options.caches_values = false;
     fill(&dir, &options, &environment)?;
 
-    // The directory is removed once its files are open, so it does not outlive a command that is interrupted later.
-    // Maintenance would fail without it, so its thread gets a single turn, which shows that it has started.
+    // The store is only read, so its maintenance thread gets a single turn, which shows that it has started.
     options.tuning.by_turns = true;
     let keyspace = Keyspace::open(&dir, options.clone(), environment)?;
     keyspace.hooks().give_turn();

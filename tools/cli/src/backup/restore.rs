@@ -26,6 +26,9 @@ use crate::new_directory;
 pub const RESTART_CONTROLLERS: &str = "under Kubernetes, restart every kube-controller-manager, best before the store \
     serves: its garbage collector remembers deleted owners, and would delete restored objects";
 
+const HAND_OVER_FIRST: &str = "if this store is to continue the backup, run `sternpost backup hand-over` with \
+    --new-store before you start it; start a drill with --no-backup";
+
 const AT: &str = "The moment to restore";
 
 #[derive(Args)]
@@ -90,6 +93,7 @@ pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
     })?;
     eprintln!("the restored state is that of {}, {} ago", download.end(), age(download.end().time_ms));
     eprintln!("sternpost: {RESTART_CONTROLLERS}");
+    eprintln!("sternpost: {HAND_OVER_FIRST}");
     download.notes.iter().chain(&raise.notes).for_each(|remark| eprintln!("sternpost: {remark}"));
     if member.is_some() && matches!(at, When::AgoMs(0)) {
         let bump_flag = match bump {
@@ -156,7 +160,7 @@ impl DirectoryRestore<'_> {
         let highest = catalog.timelines().filter_map(|timeline| timeline.newest()).max().unwrap_or_default();
         let raise = self.bump.plan(state(download.end()), state(highest))?;
         let report = download.restore(self.dir, raise.amount, &Environment::system(), progress)?;
-        // Without this file, the store would be a stranger to its own backup.
+        // The timeline that the store begins names this one as its parent.
         let parent = TimelineParent { timeline: download.timeline, revision: download.end().revision };
         timeline_file::write(self.dir, &TimelineRecord::Restored(parent)).map_err(|error| {
             ArchiveError::Refused(format!(

@@ -1,5 +1,6 @@
-//! Chooses the directory for the temporary files of a restore, before the download.
+//! Checks the space for a restore, and chooses the directory for its temporary files, before the download.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use archive::{ArchiveError, RestorePlan};
@@ -22,7 +23,7 @@ pub(super) fn choose_directory(dir: &Path, chosen: Option<&Path>, plan: &Restore
     let other = other.filter(|other| free(other).is_ok_and(|free| free >= plan.bytes + plan.bytes / 8));
     let temp_dir = chosen.or(other.as_deref()).unwrap_or(beside);
     match free(temp_dir) {
-        Ok(free) if free >= plan.bytes => Ok(temp_dir.to_owned()),
+        Ok(free) if free >= plan.bytes => check_data_fits(beside, temp_dir, plan).map(|()| temp_dir.to_owned()),
         Ok(free) => Err(ArchiveError::Refused(format!(
             "the restore needs about {} bytes for temporary files, and {} has {free} bytes free; \
              name a larger volume with --temp-dir or TMPDIR",
@@ -32,5 +33,26 @@ pub(super) fn choose_directory(dir: &Path, chosen: Option<&Path>, plan: &Restore
         Err(error) => {
             Err(ArchiveError::Refused(format!("cannot use {} for temporary files: {error}", temp_dir.display())))
         }
+    }
+}
+
+/// The size of the data is known only after the import. But it rarely compresses better than in the backup, so a volume
+/// that cannot take it at that size is refused.
+fn check_data_fits(beside: &Path, temp_dir: &Path, plan: &RestorePlan) -> Result<(), ArchiveError> {
+    let device = |dir: &Path| dir.metadata().map(|found| found.dev()).ok();
+    let (needed, remedy) = if device(beside) == device(temp_dir) {
+        (plan.bytes.saturating_add(plan.full_bytes), "put the temporary files on another with --temp-dir")
+    } else {
+        (plan.bytes, "restore elsewhere and copy the directory")
+    };
+
+    match RealFs.volume(beside) {
+        Ok(volume) if volume.free < needed => Err(ArchiveError::Refused(format!(
+            "the restore needs about {needed} bytes of space in {}, which has {} bytes free; enlarge the volume, or {remedy}",
+            beside.display(),
+            volume.free
+        ))),
+        // The import names the error of a directory that cannot be used.
+        Ok(_) | Err(_) => Ok(()),
     }
 }

@@ -13,7 +13,7 @@ use crate::error::{CommandError, note};
 const HELP: &str =
     "An existing key keeps its current value. If the etcd API could still read an old version, the store is compacted past it;
 other keys keep their history. Every member then replaces its write-ahead log (WAL) and its database file; the command fails and names
-the files if one cannot. It also fails while a member has a folder in replaced/ or diverged/, which it does not erase.
+the files if one cannot. It also fails while a member has a set-aside folder, such as etcd-member/, which it does not erase.
 Snapshots that were saved before still have the value. Needs the role root.";
 
 const IN_BACKUP: &str = "note: the backup in the bucket keeps the old values; `sternpost backup now --full` and then \

@@ -1,5 +1,6 @@
 //! `sternpost compact`: compacts old revisions, and says what has become of their space.
 
+use std::io::{IsTerminal, stdin};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -7,12 +8,12 @@ use clap::Args;
 use rpc_wire::pb::etcdserverpb::{CompactionRequest, CompactionResponse, RangeRequest, StatusResponse};
 use rpc_wire::status;
 use tokio::time::sleep;
-use tools_history_client::pb::{OverviewSpace, ResolveRequest, ResolveResponse};
+use tools_history_client::pb::{OverviewRequest, OverviewSpace, ResolveRequest, ResolveResponse};
 
 use super::{WORK_TIMEOUT, history_advice, is_nearly_full, is_notable, lacks_space, likely_old_bytes, space};
 use crate::arguments::{PlainOutput, natural};
 use crate::client::{self, Client, Connection};
-use crate::console::print;
+use crate::console::{confirm, print};
 use crate::error::{CommandError, note};
 
 /// Sternpost clears NOSPACE within two seconds of having space. The command waits this long for that.
@@ -21,7 +22,7 @@ const ALARM_PAUSE: Duration = Duration::from_millis(100);
 
 const HELP: &str = "Reads and watches below that revision fail afterwards, so a client that lags must list again.
 On Sternpost it also drops the kept history below that revision, unless the server has --history-retention set.
-If the store was full, the command says whether the alarm NOSPACE has ended.";
+At a terminal, it asks before that. If the store was full, the command says whether the alarm NOSPACE has ended.";
 
 #[derive(Args)]
 #[command(after_help = HELP)]
@@ -32,6 +33,9 @@ pub(crate) struct CompactArgs {
     /// Wait until the compacted versions are deleted; implied on a nearly full etcd
     #[arg(long)]
     physical: bool,
+    /// Do not ask before kept history is dropped
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     output: PlainOutput,
     #[command(flatten)]
@@ -46,6 +50,11 @@ pub(crate) fn run(args: &CompactArgs) -> Result<(), CommandError> {
             Some(revision) => revision,
             None => current_revision(client).await?,
         };
+
+        if !args.yes && stdin().is_terminal() && endangers_history(client).await {
+            let question = "A compaction by hand can drop the history that undo needs. Compact?";
+            confirm(question, "nothing was compacted").await?;
+        }
 
         let physical = args.physical || precedes_defrag(&store, before.as_ref());
         let call = client.call("/etcdserverpb.KV/Compact", CompactionRequest { revision, physical });
@@ -82,6 +91,13 @@ const NEXT_ON_ETCD: &str =
 /// in the background, and a defragmentation frees only what is deleted by then.
 fn precedes_defrag(store: &StatusResponse, space: Option<&OverviewSpace>) -> bool {
     space.is_none() && (lacks_space(store) || is_nearly_full(store))
+}
+
+/// True if the store has kept history, or if its apiserver's next compaction would keep some.
+async fn endangers_history(client: &Client) -> bool {
+    let Ok(Some(overview)) = client.overview(OverviewRequest::default()).await else { return false };
+    let Some(space) = overview.space.filter(|space| space.history_retention_ms > 0) else { return false };
+    space.has_apiserver || oldest_retained(client).await.is_none_or(|oldest| oldest.max(1) < overview.compacted)
 }
 
 /// `None` if the server cannot tell, which costs the command only a remark.

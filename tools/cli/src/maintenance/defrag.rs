@@ -10,13 +10,14 @@ use storage::DiskWait;
 use text::size;
 use tonic::Status;
 
-use super::{WORK_TIMEOUT, history_advice, is_notable, likely_old_bytes, space};
+use super::{WORK_TIMEOUT, history_advice, is_notable, likely_old_bytes, needs_compaction, space};
 use crate::arguments::PlainOutput;
 use crate::client::{self, Client, Connection};
 use crate::console::{counted, summarize};
 use crate::error::{CommandError, note};
 
 const HELP: &str = "Sternpost defragments by itself, and serves reads and writes meanwhile. An etcd up to 3.7 blocks them.
+On Sternpost it also replaces the WAL, so that no file of the store has a compacted value that is not kept as history.
 The command says if old revisions or kept history are why a store stays large. The exit code is 1 if any endpoint fails.";
 
 /// A member is skipped after this many polls in a row that find it stalled. One long fsync of a large file is not
@@ -148,7 +149,11 @@ impl SpaceNotes {
             self.old_revisions = true;
             let share = share(likely_old_bytes(&space));
             let flags = client.connection().repeated();
-            note(format_args!("old revisions take {share}: run `sternpost compact{flags}` first"));
+            if needs_compaction(&space) {
+                note(format_args!("old revisions take {share}: run `sternpost compact{flags}` first"));
+            } else {
+                note(format_args!("old revisions take {share}, until the apiserver or the server compacts them"));
+            }
         }
 
         if !self.history && is_notable(space.history_bytes, &space) {

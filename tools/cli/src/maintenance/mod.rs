@@ -33,6 +33,11 @@ pub(crate) fn is_notable(bytes: u64, space: &pb::OverviewSpace) -> bool {
     bytes >= NOTABLE_BYTES_MIN.max(space.used_bytes / NOTABLE_SHARE)
 }
 
+/// True if old revisions take notable space, and only the user will compact them.
+pub(crate) fn needs_compaction(space: &pb::OverviewSpace) -> bool {
+    is_notable(likely_old_bytes(space), space) && !space.has_apiserver && !space.compacts_automatically
+}
+
 /// How long kept history stays, and how to end it sooner.
 pub(crate) fn history_advice(space: &pb::OverviewSpace, client: &Client) -> String {
     format!(

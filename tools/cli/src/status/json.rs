@@ -14,6 +14,7 @@ pub(super) fn line(report: &StoreReport, client: &Client) -> String {
     let problem = |problem: &pb::OverviewProblem| json!({"grave": problem.is_grave, "headline": problem.headline, "advice": problem.advice});
     let backup = |backup: &pb::OverviewBackup| json!({"lag_ms": backup.lag_ms, "revision": backup.revision, "oldest_ms": backup.oldest_ms});
     let certificate = |one: &pb::OverviewCertificate| json!({"role": one.role, "file": one.file, "subject": one.subject, "expiry_ms": one.expiry_ms});
+    let folder = |one: &pb::OverviewFolder| json!({"path": one.path, "bytes": one.bytes, "written_ms": one.written_ms});
 
     let whole = json!({
         "endpoint": client.name(),
@@ -35,6 +36,7 @@ pub(super) fn line(report: &StoreReport, client: &Client) -> String {
         "alarms": alarms(status),
         "backup": overview.backup.as_ref().map(backup),
         "certificates": space.map(|_| overview.certificates.iter().map(certificate).collect::<Value>()),
+        "set_aside": space.map(|_| overview.set_aside_folders.iter().map(folder).collect::<Value>()),
         "members": overview.members.iter().map(member).collect::<Value>(),
     });
     escaped_json(&whole, false)

@@ -16,7 +16,7 @@ use crate::error::CommandError;
 use crate::maintenance::alarm_in;
 
 const HELP: &str =
-    "Space and certificates are those of the endpoint that answers. Once it has started, only a login needs a leader.
+    "Space, certificates and set-aside folders are those of the endpoint that answers. Once it has started, only a login needs a leader.
 An etcd tells neither the kinds of its space, nor a backup or certificates.
 The exit code is 1 after an ERROR, such as an alarm, and 0 after mere warnings.";
 

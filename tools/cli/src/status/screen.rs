@@ -10,7 +10,7 @@ use super::{StoreReport, alarms, live_bytes, role, state};
 use crate::backup::span;
 use crate::client::Client;
 use crate::columns::{self, Align};
-use crate::maintenance::{history_advice, is_notable, likely_old_bytes};
+use crate::maintenance::{history_advice, is_notable, needs_compaction};
 
 /// The verdict, the facts, the members, and the advice.
 pub(super) fn lines(report: &StoreReport, client: &Client) -> Vec<String> {
@@ -26,7 +26,10 @@ pub(super) fn lines(report: &StoreReport, client: &Client) -> Vec<String> {
     lines.push(String::new());
     lines.extend(members(&overview.members));
 
-    let hints = overview.space.as_ref().map(|space| hints(space, client)).unwrap_or_default();
+    let mut hints = overview.space.as_ref().map(|space| hints(space, client)).unwrap_or_default();
+    if !overview.set_aside_folders.is_empty() {
+        hints.push("Set-aside folders have old values, Secrets too. Delete those that you no longer need.".to_owned());
+    }
     if !hints.is_empty() {
         lines.push(String::new());
         lines.extend(hints);
@@ -59,6 +62,7 @@ fn facts(report: &StoreReport) -> Vec<Vec<String>> {
     if overview.space.is_some() {
         facts.push(fact("backup", overview.backup.as_ref().map_or_else(|| "none".to_owned(), backup)));
         facts.extend(certificates(overview));
+        facts.extend(overview.set_aside_folders.iter().map(|folder| set_aside(folder, overview.now_ms)));
     }
     facts
 }
@@ -94,6 +98,14 @@ fn backup(backup: &pb::OverviewBackup) -> String {
     }
     let oldest = if backup.oldest_ms > 0 { format!(" from {}", when::full(backup.oldest_ms)) } else { String::new() };
     format!("had every change {} ago; restores{oldest} up to revision {}", span(backup.lag_ms), backup.revision)
+}
+
+fn set_aside(folder: &pb::OverviewFolder, now_ms: u64) -> Vec<String> {
+    let contents = match folder.written_ms {
+        0 => "cannot be read".to_owned(),
+        written_ms => format!("{}, {} old", size::text(folder.bytes), span(now_ms.saturating_sub(written_ms))),
+    };
+    fact("set aside", format!("{}: {contents}", folder.path))
 }
 
 /// One row for each file, with its earliest expiry.
@@ -138,7 +150,7 @@ fn members(members: &[pb::OverviewMember]) -> Vec<String> {
 /// What frees the kinds of space that are worth it.
 fn hints(space: &pb::OverviewSpace, client: &Client) -> Vec<String> {
     let mut hints = Vec::new();
-    if is_notable(likely_old_bytes(space), space) {
+    if needs_compaction(space) {
         hints.push(format!("Old revisions stay until `sternpost compact{}`.", client.connection().repeated()));
     }
     if is_notable(space.history_bytes, space) {

@@ -32,6 +32,7 @@ impl ApiClient {
             progress_interval: Duration::ZERO,
             quota_bytes: -1,
             history_retention: None,
+            compacts_automatically: false,
             state: Arc::new(ServerState::new(Memory::beside(options), CallTiming::STANDARD)),
             passwords: Passwords { cost: 0 },
             shutdown: tokio::sync::watch::channel(false).1,

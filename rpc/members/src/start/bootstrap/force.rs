@@ -5,11 +5,16 @@
 //! after a crash in between the next start adds the mark, with or without the flag.
 //!
 //! A single node has no other members, but its directory may be an old copy. So the flag raises its revision once too.
+//!
+//! A spent file `forced` ends with its own id. So in a copy of the directory it does not count, and the flag acts again.
 
 use std::collections::BTreeSet;
+use std::fs::OpenOptions;
+use std::io::Write;
 use std::path::Path;
 
 use cluster::{MemberTable, RaftStore};
+use rpc_state::file_id::FileId;
 use storage::MemberDirectory;
 use storage::dir::{Contents, Entry, StartBan};
 use storage::fs::RealFs;
@@ -26,15 +31,23 @@ const BEGUN: &str = "--force-new-cluster was interrupted. The next start complet
 
 /// True if the flag was given at an earlier start too, and so has no effect.
 pub(crate) fn is_force_spent(dir: &Path) -> Result<bool, StartError> {
-    let is_spent = MarkerFile(Entry::Forced).read(dir)?.is_some_and(|text| text != BEGUN);
-    if is_spent {
-        warn!(
-            "--force-new-cluster is left from an earlier start and has no effect: drop the flag; \
-             to use it again, delete {}",
-            MarkerFile(Entry::Forced).path(dir).display()
-        );
+    let path = MarkerFile(Entry::Forced).path(dir);
+    let Some(text) = MarkerFile(Entry::Forced).read(dir)?.filter(|text| text != BEGUN) else { return Ok(false) };
+    match text.lines().last().and_then(|line| serde_json::from_str::<FileId>(line).ok()) {
+        Some(id) if !id.is_of(&path) => {
+            warn!("--force-new-cluster acts again, because the directory was copied since its last use");
+            return Ok(false);
+        }
+        Some(_) => {}
+        // Releases up to 0.9.0 wrote no id.
+        None => append_id(&path),
     }
-    Ok(is_spent)
+
+    warn!(
+        "--force-new-cluster is left from an earlier start and has no effect: drop the flag; to use it again, delete {}",
+        path.display()
+    );
+    Ok(true)
 }
 
 /// Refuses if other members answer that are a quorum together with this one.
@@ -82,7 +95,22 @@ pub(crate) fn is_force_begun(dir: &Path) -> Result<bool, StartError> {
 
 /// Disables the flag until a start lacks it. Silence cannot tell a lost quorum from one that boots.
 pub(crate) fn spend_force(dir: &Path) -> Result<(), StartError> {
-    Ok(MarkerFile(Entry::Forced).write(dir, SPENT)?)
+    MarkerFile(Entry::Forced).write(dir, SPENT)?;
+    append_id(&MarkerFile(Entry::Forced).path(dir));
+    Ok(())
+}
+
+/// A failure must not stop the start: the flag stays spent, and the next start tries again.
+fn append_id(path: &Path) {
+    let append = || {
+        let line = format!("{}\n", serde_json::to_string(&FileId::of(path)?)?);
+        let mut file = OpenOptions::new().append(true).open(path)?;
+        file.write_all(line.as_bytes())?;
+        file.sync_all()
+    };
+    if let Err(error) = append() {
+        warn!(path = %path.display(), %error, "cannot complete this file; delete it in a copy that you force");
+    }
 }
 
 /// Begins a force if the start has `found` a single node's data. Any other directory has nothing left to force, and a
