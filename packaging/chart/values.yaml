@@ -34,7 +34,8 @@ auth:
   rbac:
     # Creates the user root and turns authentication on, at each start that finds it off.
     create: true
-    # Without a password and a Secret, the chart draws a password.
+    # Without a password and a Secret, the chart draws a password, and makes its Secret immutable.
+    # A changed password restarts the pods, and replaces the old one.
     rootPassword: ""
     existingSecret: ""
     existingSecretPasswordKey: etcd-root-password

@@ -116,6 +116,21 @@ def values(kubelet):
     check_failure(lambda: run(*resize), "no listed member answers")
     assert "no cluster to resize" in run(*resize, "--if-present")
     passed("the Job passes before a first installation")
+    rendered_twice(plane)
+
+
+def rendered_twice(plane: ControlPlane) -> None:
+    def apply() -> str:
+        only_secret = "--show-only=templates/root-password.yaml"
+        rendered = run("helm", "template", NAME, CHART, "--namespace=values", only_secret)
+        return run("kubectl", "apply", "--filename=-", stdin=rendered)
+
+    secret = f"/api/v1/namespaces/values/secrets/{FULLNAME}"
+    apply()
+    first = plane.get(secret)["data"]
+    check_failure(apply, "immutable")
+    assert plane.get(secret)["data"] == first
+    passed("a second rendering does not overwrite the drawn root password")
 
 
 def openshift_ids() -> None:
@@ -305,6 +320,22 @@ def certificates(release):
     return known, anonymous
 
 
+def check_application_is_no_member(release: Release) -> None:
+    work = release.plane.work
+    new = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+    signer = ["-CA", work / "ca.crt", "-CAkey", work / "ca.key", "-addext", "basicConstraints=CA:FALSE"]
+    run(*new, "-subj", "/CN=app", *signer, "-keyout", work / "app.key", "-out", work / "app.crt")
+
+    def resize(certificate: str, count: int) -> str:
+        members = ",".join(f"{FULLNAME}-{ordinal}=https://{release.host(ordinal)}:2380" for ordinal in range(count))
+        files = [f"--peer-cert-file={work}/{certificate}.crt", f"--peer-key-file={work}/{certificate}.key"]
+        return run(SERVER, "resize", members, f"--peer-trusted-ca-file={work}/ca.crt", *files, "--timeout=2s")
+
+    assert "has the members" in resize("tls", 3)
+    check_failure(lambda: resize("app", 1), "no listed member answers")
+    release.await_members(3)
+
+
 def secured(kubelet):
     """TLS from a Secret, a drawn root password, and a backup."""
     release = Release(kubelet, "secured")
@@ -333,6 +364,21 @@ def secured(kubelet):
     release.await_members(3)
     assert release.has(0, "secret")
     passed("a new installation finds the data and the password")
+
+    check_failure(lambda: release.upgrade("auth.rbac.rootPassword=second"), "delete that Secret")
+    release.plane.call("DELETE", f"{release.objects}/secrets/{FULLNAME}")
+    for password in ("second", "third"):
+        pod = release.pod(0)
+        release.upgrade(f"auth.rbac.rootPassword={password}")
+        until("a restart of all pods", lambda pod=pod: release.pod(0) is not pod)
+        old, release.password = release.password, password
+        release.await_members(3)
+        assert release.has(0, "secret")
+        assert "authentication failed" in release.post(0, "auth/authenticate", {"name": "root", "password": old}, {})[1]
+    passed("a changed root password replaces the old one")
+
+    check_application_is_no_member(release)
+    passed("an application's certificate from the same CA is no member")
 
     release.tls = anonymous
     try:

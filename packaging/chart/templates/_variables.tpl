@@ -47,6 +47,11 @@ ETCD_{{ upper $flag | replace "-" "_" }}: {{ quote $value }}
 {{- if and (or .Values.resizeJob.enabled $peer.isDrawn) (include "sternpost.tlsSecret" $peer) (not $hasSkipFlag) }}
 ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION: "true"
 {{- end }}
+{{- /* Another CA may sign clients' certificates too. That of the members is valid for each pod's host, and so for this one. */}}
+{{- $namesMembers := regexMatch "peer-cert-allowed-|ETCD_PEER_CERT_ALLOWED_" (toJson (list .Values.extraArgs .Values.extraEnvVars)) }}
+{{- if and (include "sternpost.tlsSecret" $peer) (not $peer.isDrawn) (not $namesMembers) }}
+ETCD_PEER_CERT_ALLOWED_HOSTNAME: {{ $host }}
+{{- end }}
 
 {{- if .Values.backup.to }}
 {{- range $name := list "to" "endpoint" "region" "interval" "full" "keep" }}

@@ -7,10 +7,18 @@ apiVersion: v1
 kind: Secret
 metadata: {{- include "sternpost.metadata" (dict "root" . "annotations" $annotations) | nindent 2 }}
 type: Opaque
+{{- $given := .Values.auth.rbac.rootPassword | default "" }}
+{{- if kindIs "float64" $given }}
+{{- fail "auth.rbac.rootPassword is a number; put it in quotes" }}
+{{- end }}
+{{- $password := toString $given | b64enc | default $drawn }}
+{{- if and $earlier.immutable (ne $password $drawn) }}
+{{- fail (printf "the Secret %s is immutable; to change the root password, delete that Secret and upgrade again" $earlier.metadata.name) }}
+{{- end }}
+{{- /* `helm template` draws a new password each time, which must not overwrite the only copy of the first. */}}
+{{- if or (not $given) $earlier.immutable }}
+immutable: true
+{{- end }}
 data:
-  {{- $given := .Values.auth.rbac.rootPassword | default "" }}
-  {{- if kindIs "float64" $given }}
-  {{- fail "auth.rbac.rootPassword is a number; put it in quotes" }}
-  {{- end }}
-  etcd-root-password: {{ toString $given | b64enc | default $drawn | quote }}
+  etcd-root-password: {{ quote $password }}
 {{- end }}

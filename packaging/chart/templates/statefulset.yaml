@@ -29,6 +29,10 @@ spec:
         {{- with $recipients }}
         checksum/recipients: {{ sha256sum . | quote }}
         {{- end }}
+        {{- /* Only a start applies a changed password. The function is scrypt, so the result is no quick way to test guesses. */}}
+        {{- with .Values.auth.rbac.rootPassword }}
+        checksum/root-password: {{ derivePassword 1 "basic" (toString .) $.Release.Namespace $fullname | quote }}
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
