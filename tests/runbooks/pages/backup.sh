@@ -49,18 +49,19 @@ writer_goes_on
 stop_writer
 check_writes
 
-# Hand-over: a store from the snapshot uploads nothing until it gets the prefix.
+# Hand-over: a store from the snapshot does not start until it gets the prefix.
 for name in a b c; do stop $name; done
 cp saved acknowledged
 sternpost snapshot restore saved.db --data-dir e.data
-start sternpost e --backup-to "$url" --backup-recipients backup.pub
+read -ra restored <<<"$(flags e) --backup-to $url --backup-recipients backup.pub"
+refused sternpost "${restored[@]}" 2>refusal
+grep 'hand-over.*--no-backup' refusal
 connect https://10.0.0.5:2379
+block hand-over "$bucket" "FLAGS=${restored[*]}" 2>>e.log
+echo $! >e.pid
 start_writer "$ETCDCTL_ENDPOINTS"
-await grep 'ERROR.*hand-over' e.log
-refused sternpost backup now
-
 cp acknowledged uploaded
-block hand-over "$bucket" "TIMELINE=$(grep -oPm 1 -- '--line \K[\w-]+' e.log)"
+sternpost backup now
 stop e KILL
 stop_writer
 sternpost backup check "$url" --identity backup.key

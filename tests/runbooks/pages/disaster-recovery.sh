@@ -61,6 +61,7 @@ lose a b c
 for name in a b c; do
     block recover-member "--name a=--name $name" "81234=$(awk 'END { print $2 }' moment)" DIR=$name.data "$bucket"
 done
+sternpost backup hand-over "$url" --new-store
 start_cluster sternpost "${backup[@]}"
 check_restored moment
 
@@ -104,16 +105,15 @@ block salvage-member DIR=a.data NAME=kept OUT=from-diverged
 check_directory from-diverged replicated
 rm -r a.data/diverged
 
-# A single node: a snapshot, then a point in time. The prefix is new, so that no hand-over is needed.
+# A single node: a snapshot, then a point in time.
 remember saved
 sternpost snapshot save saved.db
 writer_goes_on
 stop_writer
 stop a
-url=file://$PWD/second-bucket
 single="FLAGS=$(flags a) --compress-values=false --backup-to $url --backup-recipients backup.pub"
 rm -r a.data.old
-block restore FILE=saved.db DIR=a.data "$single" 2>>a.log
+block restore FILE=saved.db DIR=a.data "$single" "$bucket" 2>>a.log
 echo $! >a.pid
 check_restored saved
 
@@ -122,7 +122,7 @@ remember moment
 second=$((EPOCHSECONDS + 2))
 await grep "^/writer/$((second + 1))" acknowledged
 lose a
-block recover "10:05+01:00=$(date --utc --date @$second +%FT%TZ)" DIR=a.data "$single" "s3://bucket/prod=$url" >recovered 2>>a.log
+block recover "10:05+01:00=$(date --utc --date @$second +%FT%TZ)" DIR=a.data "$single" "$bucket" >recovered 2>>a.log
 echo $! >a.pid
 grep restorable recovered
 check_restored moment

@@ -4,6 +4,8 @@
 # cut_link tells the members apart by their addresses.
 export ETCD_SET_MEMBER_LOCALADDR=true
 standby_url=https://10.0.0.4:2379
+url=file://$PWD/bucket
+backup=(--backup-to "$url" --backup-unencrypted)
 configmaps=/api/v1/namespaces/default/configmaps
 
 has_lag() {
@@ -19,7 +21,8 @@ has_value() {
 
 make_certificates
 connect "$CLIENT_URLS"
-start_cluster sternpost
+start_cluster sternpost "${backup[@]}"
+await sternpost backup now
 block add "FLAGS=$(flags d)" 2>>d.log
 echo $! >d.pid
 await has_lag 0
@@ -61,8 +64,9 @@ rm apiserver.pid
 refused at $standby_url member promote "$learner" --command-timeout 2s
 stop d
 
-block promote DIR=d.data "FLAGS=$(flags d)" 2>>d.log
+block promote DIR=d.data "s3://bucket/prod=$url" "FLAGS=$(flags d) ${backup[*]}" 2>>d.log
 echo $! >d.pid
+sternpost backup now
 start_writer $standby_url
 check_writes
 has_value $standby_url lost ''
