@@ -136,6 +136,10 @@ def filling():
         size = "etcd_mvcc_db_total_size_in_bytes"
         expect("growing", empty, ["etcdExcessiveDatabaseGrowth"], {size: server.page()[size] - empty[size]})
         assert all(server.put(key, MB) for key in range(9)) and server.call("Maintenance/Defragment", b"")
+        # The new values fill the WAL, and the database file keeps its size.
+        for key in range(9):
+            assert server.put(key, MB)
+            server.compact()
         page = server.page()
         assert page["sternpost_base_bytes"] + page["sternpost_log_bytes"] > quota > page[USED] / 0.9
         expect("files above the quota, data below", page, [])
