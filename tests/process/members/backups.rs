@@ -3,18 +3,32 @@
 use std::fs;
 use std::process::Stdio;
 
+use kit::support::program::program;
 use rustix::process::Signal;
 
 use super::fleet::{Fleet, eventually};
 use crate::backups::destination::{Contents, Destination, copy, refusal_of};
 use crate::backups::mock_bucket::{Fault, MockBucket};
 
-async fn bootstrap(destination: &Destination) -> Fleet {
+async fn prepare(destination: &Destination) -> Fleet {
     let mut fleet = Fleet::default();
     for nth in 0..3 {
         fleet.prepare("http", &[]).await;
         destination.attach(&mut fleet.servers[nth]);
     }
+    fleet
+}
+
+async fn bootstrap(destination: &Destination) -> Fleet {
+    let mut fleet = prepare(destination).await;
+    fleet.start_initial_members().await;
+    fleet
+}
+
+/// All members run this release, also in a test of the rolling upgrade.
+async fn bootstrap_upgraded(destination: &Destination) -> Fleet {
+    let mut fleet = prepare(destination).await;
+    fleet.servers.iter_mut().for_each(|server| server.program = program());
     fleet.start_initial_members().await;
     fleet
 }
@@ -60,7 +74,7 @@ async fn a_cluster_that_loses_its_leader_during_an_upload_loses_nothing() {
     // All machines are lost. The new ones run the release that restores, also in a test of the rolling upgrade.
     for server in &mut fleet.servers {
         server.kill();
-        server.program = kit::support::program::program();
+        server.program = program();
         fs::remove_dir_all(server.data()).unwrap();
     }
     let urls = fleet.wiring.borrow().urls.clone();
@@ -113,6 +127,8 @@ async fn a_moved_member_starts_and_a_moved_cluster_needs_a_hand_over() {
     upload(&fleet, 0).await;
     assert_eq!(destination.timeline_count(), 1);
 
+    // A member of an earlier release would not refuse.
+    fleet.servers.iter_mut().for_each(|server| server.program = program());
     [0, 1, 2].into_iter().for_each(|nth| move_directory(&mut fleet, nth));
     let [first, second, third] = &mut fleet.servers[..] else { panic!("the fleet has three members") };
     let refusals: [String; 3] = tokio::join!(refusal_of(first), refusal_of(second), refusal_of(third)).into();
@@ -126,7 +142,7 @@ async fn a_moved_member_starts_and_a_moved_cluster_needs_a_hand_over() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_whose_disks_all_went_back_reuses_no_revision() {
     let destination = Destination::directory();
-    let mut fleet = bootstrap(&destination).await;
+    let mut fleet = bootstrap_upgraded(&destination).await;
     upload(&fleet, 0).await;
     for server in &fleet.servers {
         eventually(async || {
@@ -158,7 +174,7 @@ async fn a_cluster_whose_disks_all_went_back_reuses_no_revision() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_without_the_flag_is_named_and_fails_status_while_it_leads() {
     let destination = Destination::directory();
-    let mut fleet = bootstrap(&destination).await;
+    let mut fleet = bootstrap_upgraded(&destination).await;
     fleet.servers[2].kill();
     fleet.servers[2].give(&["--no-backup"]);
     fleet.start(&[2]).await;
