@@ -27,6 +27,8 @@ pub struct ServiceConfig {
     pub history_retention: Option<Duration>,
     /// True if a client's compaction keeps history even if it is not routine.
     pub always_keeps_history: bool,
+    /// `--auto-compaction-retention` is set.
+    pub compacts_automatically: bool,
     /// Budgets, backup and metrics.
     pub state: Arc<ServerState>,
     /// Issues tokens and finds their callers.

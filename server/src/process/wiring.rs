@@ -56,6 +56,7 @@ pub(crate) fn api(node: &Node, settings: &Settings, state: &Arc<ServerState>, st
         quota_bytes: quota_bytes(settings),
         history_retention: settings.history.as_ref().map(|policy| policy.retention),
         always_keeps_history: settings.version_rule.keeps_other_values,
+        compacts_automatically: settings.retention != Policy::KeepAll,
         state: Arc::clone(state),
         shutdown: stop,
     };

@@ -395,6 +395,7 @@ mod tests {
             quota_bytes: -1,
             history_retention: None,
             always_keeps_history: false,
+            compacts_automatically: false,
             state: state(),
             tokens: Arc::clone(node.tokens()),
             node,

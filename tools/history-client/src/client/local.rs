@@ -33,6 +33,7 @@ impl ApiClient {
             quota_bytes: -1,
             history_retention: None,
             always_keeps_history: false,
+            compacts_automatically: false,
             state: Arc::new(ServerState::new(Memory::beside(options), CallTiming::STANDARD)),
             passwords: Passwords { cost: 0 },
             shutdown: tokio::sync::watch::channel(false).1,
