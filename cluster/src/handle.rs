@@ -405,6 +405,12 @@ impl Colleagues for ClusterHandle {
         storage::wal::LogVersion(self.shared.store.table().log_version)
     }
 
+    fn started_version(&self) -> storage::wal::LogVersion {
+        let table = self.shared.store.table();
+        let known = table.members.values().flat_map(|row| &row.published).map(|own| own.log_version).min();
+        storage::wal::LogVersion(table.log_version.max(known.unwrap_or(0)))
+    }
+
     fn on_change(&self, wake: Box<dyn Fn() + Send + Sync>) {
         drop(self.shared.wake.set(wake));
     }

@@ -49,7 +49,7 @@ impl VersionRule for KubernetesRule {
         let (ephemeral, is_secret) = match StoredValue::of(value) {
             StoredValue::Object(object) => (Ephemeral::of_object(key, &object), object.is_secret()),
             StoredValue::Opaque => (Ephemeral::of_key(key), may_be_secret(key)),
-            StoredValue::Other if self.keeps_other_values => (None, false),
+            StoredValue::Other if self.keeps_other_values || is_encrypted_later => (None, false),
             StoredValue::Other => return Fate::Dropped,
         };
 
@@ -67,8 +67,8 @@ impl VersionRule for KubernetesRule {
         value.starts_with(ENCRYPTED_MAGIC)
     }
 
-    fn is_selective(&self) -> bool {
-        !self.keeps_other_values
+    fn is_foreign(&self, value: &[u8]) -> bool {
+        StoredValue::of(value) == StoredValue::Other
     }
 }
 

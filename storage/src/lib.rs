@@ -55,6 +55,7 @@ pub use keyspace::maintenance::auto_compaction::AutoCompactionStats;
 pub use keyspace::maintenance::erasure::{Erasure, FileKind, Remains};
 pub use keyspace::pending::{Pending, block_on};
 pub use keyspace::server::change_hold::ChangeHold;
+pub use keyspace::server::compaction_prelude::CompactionPrelude;
 pub use keyspace::server::key_sizes::{KeySize, KeySizes};
 pub use keyspace::server::listing::{Entry, Listing};
 pub use keyspace::server::long_listing::ListingRest;
@@ -100,9 +101,9 @@ pub mod migration {
 
 /// The settings and reports of the compactor and the defragmenter, and the figures of a full store.
 pub mod upkeep {
-    pub use crate::engine::space::COMPACTOR_KEY;
     pub use crate::keyspace::maintenance::auto_compaction::settings::{EarlyCompaction, UpkeepEvent, UpkeepSettings};
     pub use crate::keyspace::server::space_use::{RefusedPuts, SpaceByKind};
+    pub use crate::model::history::COMPACTOR_KEY;
     pub use crate::mvcc::apply::time::ClockCorrection;
     pub use crate::mvcc::read::times::begins_undated;
 }

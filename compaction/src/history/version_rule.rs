@@ -30,7 +30,6 @@ pub trait VersionRule: Debug + Send + Sync {
     /// True for a value that is encrypted.
     fn is_encrypted(&self, value: &[u8]) -> bool;
 
-    /// True if the rule drops every value that it does not recognise. A key that a read of kept history does not find
-    /// may then have existed.
-    fn is_selective(&self) -> bool;
+    /// True for a value that the rule does not recognise. If it drops one, a reader of the past would miss it.
+    fn is_foreign(&self, value: &[u8]) -> bool;
 }

@@ -91,10 +91,9 @@ impl Kv for KvService {
     async fn compact(&self, request: Request<pb::CompactionRequest>) -> Answered<pb::CompactionResponse> {
         let (call, request) = self.context.begin(request).await?;
         let upto = Revision(request.revision);
-        let outcome = if call.keeps_history(upto).await? {
-            call.try_write(|keyspace| keyspace.compact(upto)).await
-        } else {
-            call.try_write(|keyspace| keyspace.compact_and_erase(upto)).await
+        let outcome = match call.prepare_compaction(upto, false).await? {
+            Some(prelude) => call.try_write(|keyspace| keyspace.compact(upto, prelude)).await,
+            None => call.try_write(|keyspace| keyspace.compact_and_erase(upto)).await,
         };
 
         // A revision that was compacted before is waited for too, because its sweep may still be running.

@@ -250,9 +250,14 @@ impl Retention {
         self.rules = Some(GivenRules { given, earlier, schedule, is_provisional: true });
     }
 
-    /// Records that all members can read a file that the rule has changed.
-    pub(crate) fn finalize_rule(&mut self) {
-        self.rules.iter_mut().for_each(|rules| rules.is_provisional = false);
+    /// Records whether a member could not read a file that the rule has changed.
+    pub(crate) fn set_provisional(&mut self, is_provisional: bool) {
+        self.rules.iter_mut().for_each(|rules| rules.is_provisional = is_provisional);
+    }
+
+    /// The rule that applies to the next compaction.
+    pub(crate) fn next_rule(&self) -> Option<Arc<dyn VersionRule>> {
+        self.rules.as_ref().map(|rules| Arc::clone(&rules.given))
     }
 
     /// The progress of the rule, as it is stored or is to be stored.
@@ -270,7 +275,8 @@ impl Retention {
     pub(crate) fn version_rule(&self) -> Option<SweepRule> {
         let GivenRules { given, earlier, schedule, is_provisional } = self.rules.as_ref()?;
         let rule = if self.compacted > schedule.waits_for { given } else { earlier.as_ref()? };
-        let drops_upto = if self.spared.upto == self.compacted { self.spared.behind } else { self.compacted };
+        let routine = if self.spared.upto == self.compacted { self.spared.behind } else { self.compacted };
+        let drops_upto = if *is_provisional { Revision::FIRST } else { routine };
         Some(SweepRule { rule: Arc::clone(rule), is_provisional: *is_provisional, drops_upto })
     }
 

@@ -69,6 +69,12 @@ impl Sequencer {
         self.agreement().is_none_or(|agreement| agreement.colleagues.log_version() >= version)
     }
 
+    /// True if a member has started that does not know a server's `VersionRule`. One that starts later, and lacks the
+    /// log, refuses the snapshot by the feature's name.
+    pub(crate) fn has_member_before_rule(&self) -> bool {
+        self.agreement().is_some_and(|agreement| agreement.colleagues.started_version() < LogVersion::VERSION_RULE)
+    }
+
     /// The time that a new term adds to every lease.
     pub(crate) fn lease_grace(&self) -> Duration {
         self.agreement().map_or(Duration::ZERO, |agreement| agreement.colleagues.lease_grace())

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
-use crate::db::{Db, DbReader};
+use crate::db::{Db, DbReader, Features};
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::maintain::requests::MaintenanceRequests;
 use crate::engine::maintain::test_turns::TestTurns;
@@ -77,8 +77,8 @@ pub(crate) struct Published {
     pub(crate) lists: RunningLists,
     /// A setting for compression that is not in the database file yet.
     pub(crate) compression_asked: Option<bool>,
-    /// True while an undo waits for the feature that its mark needs.
-    pub(crate) undo_marks_asked: bool,
+    /// The features for which a command waits.
+    pub(crate) features_asked: Features,
     /// The earlier readers of the database file, which views may still be using.
     earlier_readers: Vec<Weak<DbReader>>,
 }
@@ -471,7 +471,7 @@ impl Published {
             retention: Retention::new(&sources.db, state),
             lists: RunningLists::default(),
             compression_asked: None,
-            undo_marks_asked: false,
+            features_asked: Features::NONE,
             earlier_readers: Vec::new(),
             sources,
             range_counts: RangeCountCache::default(),

@@ -34,6 +34,7 @@ use crate::dir::{Directory, Identity};
 use crate::engine::shared::Shared;
 use crate::engine::watch::hub::Hub;
 use crate::keyspace::handles::TestHooks;
+use crate::keyspace::kept_history::dropped_keys::FoundDrops;
 use crate::keyspace::kept_history::unswept::UnsweptKeys;
 use crate::keyspace::library::key_turns::KeyTurns;
 use crate::keyspace::lifecycle::open::Threads;
@@ -100,6 +101,7 @@ pub(crate) struct KeyspaceInner {
     turns: Arc<KeyTurns>,
     auto_compaction: Mutex<AutoCompactionStats>,
     unswept_keys: Mutex<UnsweptKeys>,
+    found_drops: Mutex<FoundDrops>,
     /// The compacted revision before a member catches up.
     compacted_at_open: Revision,
 }

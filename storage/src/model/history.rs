@@ -6,8 +6,17 @@ use std::time::Duration;
 pub use compaction::history::LossCause;
 pub(crate) use compaction::history::{Fate, KeptBytes, OldVersions, VersionRule};
 
+use crate::model::key_cover::KeyCover;
 use crate::model::request::{Key, KeyRange};
 use crate::model::types::Revision;
+
+/// The key by which apiservers agree who compacts.
+pub const COMPACTOR_KEY: &[u8] = b"compact_rev_key";
+/// A flush compares each key with every gap. Beyond this number, forgotten ranges are joined.
+pub(crate) const GAPS_MAX: usize = 256;
+
+/// The keys of which a server's rule has dropped a foreign value, each with the revision that ended the last one.
+pub(crate) type DroppedKeys = KeyCover<64>;
 
 /// Which compacted versions a keyspace keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,18 +130,17 @@ impl OldestRetained {
 #[derive(Clone, Debug)]
 pub(crate) struct SweepRule {
     pub(crate) rule: Arc<dyn VersionRule>,
-    /// True while a member of the cluster cannot read a file that the rule has changed. A value that must go then leaves
+    /// True while a member that has started cannot read a file that the rule has changed. A value that must go then leaves
     /// a gap, and all other versions stay stored.
     pub(crate) is_provisional: bool,
-    /// The last routine compaction. A version that ended later is not dropped, although it may lose its value.
+    /// The last routine compaction, unless the rule is provisional. A version that ended later is not dropped, although
+    /// it may lose its value.
     pub(crate) drops_upto: Revision,
 }
 
-impl SweepRule {
-    /// The revision up to which the sweep deletes the versions that the rule drops.
-    pub(crate) fn deletes_upto(&self) -> Revision {
-        if self.is_provisional { Revision::FIRST } else { self.drops_upto }
-    }
+/// True if readers of the past must learn that this value is dropped.
+pub(crate) fn is_missed(rule: &dyn VersionRule, key: &[u8], value: &[u8]) -> bool {
+    key != COMPACTOR_KEY && rule.is_foreign(value)
 }
 
 /// The revisions that were compacted only to forget some keys. The others keep their history until the next compaction.

@@ -65,6 +65,10 @@ pub trait Colleagues: Debug + Send + Sync {
     fn log_version(&self) -> LogVersion {
         LogVersion::NEWEST
     }
+    /// The same for the members that have ever started. It may fall.
+    fn started_version(&self) -> LogVersion {
+        self.log_version()
+    }
     /// The position that a read which begins now must have seen. Without a quorum there is no answer.
     fn read_index(&self) -> ReadIndex;
 }

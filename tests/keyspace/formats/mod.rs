@@ -497,6 +497,9 @@ fn the_kept_history_of_a_cluster_is_read_from_either_form() {
             view.gaps(&KeyRange::single(Key::new("/shop/secrets/a/b").unwrap())).count(),
             usize::from(!has_name_of_secret)
         );
+        // Only the second sample has a plain key, which was replaced at the revision 10.
+        let dropped_below = view.dropped_below(&KeyRange::all(), &storage::ToTheEnd).unwrap();
+        assert_eq!(dropped_below, Revision(if has_name_of_secret { 10 } else { 0 }));
     }
 }
 

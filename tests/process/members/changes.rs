@@ -76,17 +76,7 @@ async fn the_directory_of_a_member_of_an_earlier_release_opens_whole() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_absent_member_forgets_too_and_a_new_one_gets_the_history() {
-    forget_and_grow(&["--history-retention=24h"]).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a snapshot transfer names the revisions that `forget` has spared only with the feature `version-rule`"]
-async fn known_fault_a_new_member_lacks_the_history_of_plain_keys_that_forget_has_spared() {
-    forget_and_grow(&[]).await;
-}
-
-async fn forget_and_grow(flags: &[&str]) {
-    let mut fleet = Fleet::bootstrap("http", flags).await;
+    let mut fleet = Fleet::bootstrap("http", &[]).await;
     for (key, value) in [("a", "old"), ("secret", "old"), ("a", "new"), ("secret", "new")] {
         fleet.put(2, key, value).await;
     }
@@ -97,7 +87,7 @@ async fn forget_and_grow(flags: &[&str]) {
     })
     .await;
     fleet.start(&[2]).await;
-    fleet.grow_with(0, flags).await;
+    fleet.grow(0).await;
     for server in &fleet.servers {
         assert_eq!(eventually(async || server.run("show a --at 2 -o raw")).await, "old");
         assert!(!eventually(async || server.run("history secret")).await.contains("old"));

@@ -365,16 +365,31 @@ async fn an_undo_deletes_no_plain_key_whose_earlier_life_is_not_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a deleted plain key leaves no trace from which the server could tell that the dump lacks it"]
-async fn known_fault_a_dump_of_the_past_lacks_a_deleted_plain_key_beside_objects() {
+async fn a_dump_of_the_past_fails_exactly_if_it_lacks_a_plain_key() {
     let server = Server::start(&[]).await;
     let mut client = connect(&server).await;
     edit(&mut client, CONFIG, "ConfigMap", "old").await;
     let moment = put(&mut client, "/app/deleted", "old").await;
-    client.delete("/app/deleted", None).await.unwrap();
+    let deleted = client.delete("/app/deleted", None).await.unwrap().header().unwrap().revision();
+    put(&mut client, "/registry/plain", "old").await;
+    let changed = put(&mut client, "/registry/plain", "new").await;
+    put(&mut client, "/quiet/a", "1").await;
     compact_as_apiserver(&mut client).await;
 
-    if let Ok(dump) = server.run(&format!("dump / --at {moment}")) {
-        assert!(dump.contains("/app/deleted"), "{dump}");
+    // Once before the sweep, and once after it.
+    for _ in 0..2 {
+        for (prefix, at, is_whole) in [
+            ("/", moment, false),
+            ("/app/", moment, false),
+            ("/app/", deleted, true),
+            ("/registry/", changed - 1, false),
+            ("/registry/configmaps/", moment, true),
+            ("/quiet/", moment, true),
+            ("/", changed, true),
+        ] {
+            let dump = server.run(&format!("dump {prefix} --at {at}"));
+            assert_eq!(dump.is_ok(), is_whole, "{prefix} at {at}: {dump:?}");
+        }
+        server.run("defrag").unwrap();
     }
 }

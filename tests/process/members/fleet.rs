@@ -111,15 +111,9 @@ impl Fleet {
 
     /// Adds a learner through a member, starts it, and promotes it.
     pub(super) async fn grow(&mut self, through: usize) {
-        self.grow_with(through, &[]).await;
-    }
-
-    /// Like `grow`, with further arguments for the new member.
-    pub(super) async fn grow_with(&mut self, through: usize, arguments: &[&str]) {
         let (nth, mut client) = (self.servers.len(), self.client(through).await);
         let (url, all) = (self.prepare("http", &["--initial-cluster-state=existing"]).await, self.initial_cluster());
         self.servers[nth].give(&[&all]);
-        self.servers[nth].give(arguments);
         self.check_no_start(nth, "add it with `sternpost member add`").await;
         let learner = Some(MemberAddOptions::new().with_is_learner());
         let id =

@@ -255,6 +255,14 @@ async fn kept_history_lasts_through_a_rolling_upgrade_and_plaintext_does_not() {
         }
         compact_as_apiserver(&mut client).await;
 
+        // An upgraded member's compaction tells the older members what must go.
+        if upgraded.contains(&(number % 3)) {
+            for (nth, server) in upgrade.fleet.servers.iter().enumerate() {
+                upgrade.fleet.get(nth, "ready").await;
+                let mut latest = secrets.iter().rev().take(2);
+                assert!(latest.all(|(key, at)| value_at(server, key, *at).is_none()), "{step:?} at m{nth}");
+            }
+        }
         for nth in upgraded.iter().copied() {
             let server = &upgrade.fleet.servers[nth];
             upgrade.fleet.get(nth, "ready").await;

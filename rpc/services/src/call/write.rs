@@ -13,8 +13,8 @@ use rpc_wire::status;
 use storage::access::Judged;
 use storage::wal::DirectoryLoss;
 use storage::{
-    Committed, DeleteRange, DeleteRangeReply, Error, LeaseGrantReply, OnBehalf, Pending, Put, PutReply, Revision,
-    ToTheEnd, Txn, TxnReply,
+    Committed, CompactionPrelude, DeleteRange, DeleteRangeReply, Error, LeaseGrantReply, OnBehalf, Pending, Put,
+    PutReply, Revision, ToTheEnd, Txn, TxnReply,
 };
 use tonic::Status;
 
@@ -78,20 +78,25 @@ impl Call {
         outcome
     }
 
-    /// True if a client's compaction at `revision` leaves kept history.
-    pub(crate) async fn keeps_history(&self, revision: Revision) -> Result<bool, Status> {
-        if self.context.config.always_keeps_history {
-            return Ok(true);
-        }
-
+    /// Prepares a client's compaction at `upto`; `None` if it leaves no kept history. That does not count for the
+    /// timeout of its write.
+    pub(crate) async fn prepare_compaction(
+        &self,
+        upto: Revision,
+        is_forget: bool,
+    ) -> Result<Option<CompactionPrelude>, Status> {
         // An apiserver may have announced its compaction through another member.
         let caught_up = self.context.config.node.in_time(self.context.keyspace.replica().caught_up()).await;
         caught_up.map_err(|error| self.write_failure(&error))?;
 
-        let is_announced = self.context.read_blocking(move |context, _| {
-            Ok(crate::routine::is_announced(&context.keyspace.server().uneven_history(), revision)?)
+        let prepared = self.context.read_blocking(move |context, permit| {
+            let server = context.keyspace.server();
+            let keeps_history = is_forget
+                || context.config.always_keeps_history
+                || crate::routine::is_announced(&server.uneven_history(), upto)?;
+            Ok(keeps_history.then(|| server.prepare_compaction(upto, permit)).transpose()?)
         });
-        is_announced.await
+        prepared.await
     }
 
     /// Commits one of the small transactions that a lock or an election consists of.

@@ -93,7 +93,12 @@ impl KeyWalk {
     }
 
     /// Both sides of a key; `None` if the answer leaves it out.
-    fn sides(&self, view: &HistoryView, found: &PastVersion) -> Result<Option<[ChangeSide; 2]>, Error> {
+    fn sides(
+        &self,
+        view: &HistoryView,
+        found: &PastVersion,
+        permit: &dyn ReadPermit,
+    ) -> Result<Option<[ChangeSide; 2]>, Error> {
         Ok(match self.kind {
             WalkKind::Range { with_deleted, .. } if found.is_deletion() => with_deleted.then(Default::default),
             WalkKind::Range { keys_only: true, .. } => Some([None, Some(found)].map(ChangeSide::without_value)),
@@ -108,7 +113,7 @@ impl KeyWalk {
                 }
                 let old = match old {
                     None => match last_put(view, found)? {
-                        Some(later) => ChangeSide::unfound(view, older, &later)?,
+                        Some(later) => ChangeSide::unfound(view, older, &later, permit)?,
                         None => ChangeSide::default(),
                     },
                     old => on_unreadable.fetch(view, old.as_ref())?,
@@ -145,7 +150,7 @@ impl ChangeChunks for KeyWalk {
                 break;
             }
             let (WalkKind::Range { on_unreadable, .. } | WalkKind::Differences { on_unreadable, .. }) = self.kind;
-            if let Some(sides) = self.sides(view, found)? {
+            if let Some(sides) = self.sides(view, found, permit)? {
                 // A list of keys that lacks one would pass for a whole list.
                 let not_kept = Error::Compacted { asked: self.at.0, compacted: view.current().0 };
                 chunk.push(on_unreadable.change(key, sides).ok_or(not_kept)?, permit)?;

@@ -2,7 +2,6 @@
 
 mod chunks;
 mod level;
-mod other_keys;
 mod skip_scan;
 mod values;
 
@@ -101,7 +100,9 @@ impl History for HistoryService {
         let (last, range) = self.read(|view, permit| Ok((view.last_replaced(&range, permit)?, range))).await?;
         let keyspace = &self.0.keyspace;
         let compacted = last.filter(|last| *last > keyspace.status().compacted).unwrap_or_default().0;
-        let begins = call.write(|keyspace| keyspace.forget(range, last.unwrap_or(Revision(-1)))).await?;
+        let upto = last.unwrap_or(Revision(-1));
+        let prelude = call.prepare_compaction(upto, true).await?.unwrap_or_default();
+        let begins = call.write(|keyspace| keyspace.forget(range, upto, prelude)).await?;
         call.audit(|facts| facts.revision = Some(keyspace.revision()));
         info!(revision = %begins, "forgot the old versions of a range");
 
@@ -251,13 +252,13 @@ fn resolve(
     });
     let mut gaps: Vec<pb::Gap> = gaps.collect::<Result<_, Error>>()?;
     if let Some(range) = range
-        && view.selective_below() > view.oldest_retained()
-        && other_keys::may_have_other_keys(view, range, permit)?
+        && let begins = view.dropped_below(range, permit)?
+        && begins > view.oldest_retained()
     {
         gaps.push(pb::Gap {
             key: range.start.bytes().clone(),
             is_single_key: range.end == RangeEnd::SingleKey,
-            begins: view.selective_below().0,
+            begins: begins.0,
             is_of_other_keys: true,
             ..pb::Gap::default()
         });

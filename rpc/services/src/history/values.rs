@@ -7,7 +7,7 @@ use objects::{StoredValue, escaped_line};
 use parking_lot::Mutex;
 use rpc_wire::convert;
 use rpc_wire::pb::mvccpb::KeyValue;
-use storage::{Error, HistoryView, PastVersion, Revision, RevisionPair};
+use storage::{Error, HistoryView, Key, KeyRange, PastVersion, ReadPermit, Revision, RevisionPair};
 use tracing::error;
 
 use super::pb;
@@ -90,14 +90,20 @@ impl ChangeSide {
     ///
     /// A key that was created earlier has lost that version. So may any key that is no Kubernetes object's: it could
     /// have been deleted and created again.
-    pub(super) fn unfound(view: &HistoryView, at: Revision, later: &PastVersion) -> Result<ChangeSide, Error> {
+    pub(super) fn unfound(
+        view: &HistoryView,
+        at: Revision,
+        later: &PastVersion,
+        permit: &dyn ReadPermit,
+    ) -> Result<ChangeSide, Error> {
         let existed = later.without_value().create_revision <= at.0;
         let is_other = || match view.fetch(later) {
             Ok(found) => Ok(StoredValue::of(&found.value) == StoredValue::Other),
             Err(Error::Corrupt { .. } | Error::Compacted { .. }) => Ok(false),
             Err(error) => Err(error),
         };
-        if existed || (at < view.selective_below() && is_other()?) {
+        let key = KeyRange::single(Key::new(later.key().clone())?);
+        if existed || (at < view.dropped_below(&key, permit)? && is_other()?) {
             let value = KeyValue { key: later.key().clone(), ..KeyValue::default() };
             return Ok(ChangeSide { value: Some(value), lack: Some(Lack::NotKept) });
         }

@@ -38,7 +38,7 @@ pub(super) fn kept_history(keyspace: &Keyspace) -> [MetricFamily; 6] {
     let has_kept_history = keyspace.maintenance().space_use().history_bytes > 0;
     let reaches = oldest_retained.into_iter().filter_map(|(labels, revision)| {
         // A store without Kubernetes' objects keeps nothing below a compaction, by default.
-        let revision = if has_kept_history { revision } else { revision.max(view.selective_below()) };
+        let revision = if has_kept_history { revision } else { revision.max(keyspace.status().compacted) };
         let since_ms = view.time_since(revision).ok()?.unwrap_or(u64::MAX);
         Some((labels, keyspace.server().wall_ms().saturating_sub(since_ms) / 1000))
     });

@@ -5,7 +5,7 @@
 //! ```text
 //! first chunk  254 · format u32 · names of the features, as in `schema/features.rs`        (only with format 7)
 //! chunk        table u8 · per row: key length u64 · key · row length u64 · row
-//! rule chunk   253 · the row of `schema/rule_progress.rs`                                  (only with `version-rule`)
+//! rule chunk   253 · the row of `schema/rule_progress.rs` · the row `dropped`              (only with `version-rule`)
 //! undo chunk   252 · the row of `schema/undo_marks.rs`                                     (only with `undo-marks`)
 //! last chunk   255 · format u32 · applied · cursor · per table: rows u64 · sum of checksums u64 · kept history, if any
 //! ```
@@ -26,6 +26,7 @@ use crate::db::{DbReader, Feature, KeptHistory, RuleProgress, UndoMarks};
 use crate::fs::FileSystem;
 use crate::model::error::Error;
 use crate::model::fields::Fields;
+use crate::model::history::DroppedKeys;
 use crate::model::types::{Position, Revision, RevisionPair};
 
 const CHUNK_BYTES: usize = 1 << 20;
@@ -59,10 +60,11 @@ impl StatePieces {
         let next = Some((0, Vec::new()));
         let mut first = VecDeque::from_iter(first_chunk(&meta).map(Ok));
         if features.has(Feature::VersionRule)
-            && let Some(progress) = reader.kept().and_then(|kept| kept.rule)
+            && let Some(KeptHistory { rule: Some(progress), dropped, .. }) = reader.kept()
         {
             let mut chunk = vec![RULE];
             progress.encode(&mut chunk);
+            dropped.encode(&mut chunk);
             first.push_back(Ok(chunk));
         }
         if features.has(Feature::UndoMarks) {
@@ -155,6 +157,7 @@ pub(crate) fn receive(
     const LOCATION: &str = "the state of another member";
     let mut builder = Builder::create(fs, file, cache_bytes.min(RECEIVER_CACHE_BYTES))?;
     let mut rule = RuleProgress::default();
+    let mut dropped = DroppedKeys::default();
     for chunk in chunks {
         let chunk = chunk?;
         let mut fields = Fields::new(LOCATION, chunk.as_ref());
@@ -170,6 +173,7 @@ pub(crate) fn receive(
         }
         if kind == RULE {
             rule = RuleProgress::decode(&mut fields)?;
+            dropped = DroppedKeys::decode(&mut fields)?;
             continue;
         }
         let Some(table) = TableId::ALL.get(usize::from(kind)) else {
@@ -178,7 +182,9 @@ pub(crate) fn receive(
             let cursor = RevisionPair { main: Revision(fields.i64()?), sub: fields.i64()? };
             let _sums = fields.take(16 * TableId::ALL.len() as u64)?;
             if !fields.is_empty() {
-                builder.kept.insert(KeptHistory::decode(&mut fields)?).rule = Some(rule);
+                let kept = builder.kept.insert(KeptHistory::decode(&mut fields)?);
+                kept.rule = Some(rule);
+                kept.dropped = dropped;
             }
             let db = builder.finish(applied, cursor)?;
             let is_whole = chunk.as_ref().starts_with(&last_chunk(&db.reader()?.meta, None));

@@ -24,7 +24,9 @@ use std::fmt;
 
 use redb::{ReadableTable, Table};
 
+use super::meta::Meta;
 use super::meta_rows::{read_row, write_row};
+use crate::db::Db;
 use crate::db::schema::layout::Quoted;
 use crate::model::error::Error;
 use crate::model::fields::Fields;
@@ -53,8 +55,8 @@ pub(crate) enum Feature {
     KeptIndex,
     /// The mark of a recovery. A release without it would give out the revisions of lost writes again.
     PendingRaise,
-    /// Kept history from which a server's rule has removed versions or values. A release without it would take a
-    /// dropped key for one that never existed, and a row without its value for corruption.
+    /// Kept history to which a server's rule applies. A release without it would give out what the sweep has not
+    /// removed yet, and take a row without its value for corruption.
     VersionRule,
     /// Commands in the WAL that are marked as an undo's. A release without them would take them for corruption.
     UndoMarks,
@@ -131,6 +133,10 @@ impl Features {
     /// This set with the feature added or removed.
     pub(crate) fn with(self, feature: Feature, is_used: bool) -> Features {
         Features(if is_used { self.0 | feature.bit() } else { self.0 & !feature.bit() })
+    }
+
+    pub(crate) fn union(self, other: Features) -> Features {
+        Features(self.0 | other.0)
     }
 
     /// True if rows point into a WAL of either kind.
@@ -226,5 +232,15 @@ impl StoredFormat {
             names => format!("it uses the features {}, which this release does not know", names.join(", ")),
         };
         Err(Error::NewerFormat { doing: doing.into(), obstacle })
+    }
+}
+
+impl Db {
+    /// Adds features, in one durable commit. Errors, all fatal: `Io`, `Corrupt`.
+    pub(crate) fn announce(&self, features: Features) -> Result<(), Error> {
+        self.commit(|txn, before| {
+            let meta = Meta { features: before.features.union(features), ..*before };
+            meta.write(txn.redb).map(|()| (meta, ()))
+        })
     }
 }

@@ -1,5 +1,6 @@
 //! Kept history: its oldest retained revision, its gaps and its policy. They are the row `kept` of `meta`.
-//! The row `erased` names the last compaction that has dropped it, and `rule_progress.rs` has a third row.
+//! The row `erased` names the last compaction that has dropped it. The row `dropped` is a `KeyCover` of the keys
+//! whose foreign values a server's rule has dropped. `rule_progress.rs` has a fourth row.
 //!
 //! ```text
 //! kept  oldest retained i64 · retire cursor i64 · seconds u64 · nanoseconds u32 · has a limit u8 · limit u64 ·
@@ -38,7 +39,7 @@ use crate::memtable::MemtableData;
 use crate::model::error::Error;
 use crate::model::fields::Fields;
 use crate::model::history::{
-    GapKind, HistoryErasure, HistoryGap, HistoryPolicy, OldVersions, OldestRetained, SweepRule,
+    DroppedKeys, GAPS_MAX, GapKind, HistoryErasure, HistoryGap, HistoryPolicy, OldVersions, OldestRetained, SweepRule,
 };
 use crate::model::request::{Key, KeyRange, RangeEnd};
 use crate::model::types::Revision;
@@ -46,8 +47,7 @@ use crate::model::types::Revision;
 const NAME: &str = "kept";
 const RULE: &str = "rule";
 const ERASED: &str = "erased";
-/// A flush compares each key with every gap. Beyond this number, forgotten ranges are joined.
-const GAPS_MAX: usize = 256;
+const DROPPED: &str = "dropped";
 const END_OF_EVICTED_GAPS: Revision = Revision(i64::MIN);
 const END_OF_GAPS_WITH_DELETIONS: Revision = Revision(i64::MIN + 1);
 const NO_GAP: Revision = Revision(i64::MIN + 2);
@@ -65,6 +65,7 @@ pub(crate) struct KeptHistory {
     gaps: Vec<HistoryGap>,
     /// `None` until a server gives its rule.
     pub(crate) rule: Option<RuleProgress>,
+    pub(crate) dropped: DroppedKeys,
     pub(crate) erasure: Option<HistoryErasure>,
 }
 
@@ -78,7 +79,8 @@ impl KeptHistory {
 
         let rule = old.and_then(|old| old.rule);
         let erasure = old.and_then(|old| old.erasure);
-        KeptHistory { policy, oldest_retained, retire_cursor: Revision(0), gaps, rule, erasure }
+        let dropped = old.map(|old| old.dropped.clone()).unwrap_or_default();
+        KeptHistory { policy, oldest_retained, retire_cursor: Revision(0), gaps, rule, dropped, erasure }
     }
 
     /// How far the sweep has applied this rule.
@@ -89,6 +91,7 @@ impl KeptHistory {
     pub(crate) fn raise_oldest_retained(&mut self, to: Revision) {
         self.oldest_retained = self.oldest_retained.max(to);
         self.gaps.retain(|gap| gap.begins > self.oldest_retained);
+        self.dropped.expire(self.oldest_retained);
     }
 
     /// Adds gaps, and sends the retire cursor back to sweep them. Reports each join to the transaction.
@@ -154,8 +157,8 @@ impl KeptHistory {
     /// A compaction has reached this revision, or the row could not name it.
     pub(crate) fn known_compacted(&self) -> Revision {
         let evicted = self.gaps.iter().filter(|gap| gap.is_evicted()).map(|gap| gap.begins);
-        let changed_upto = self.rule.unwrap_or_default().changed_upto;
-        evicted.fold(self.oldest_retained.max(self.retire_cursor).max(changed_upto), Revision::max)
+        let ruled = self.rule.unwrap_or_default().cursor;
+        evicted.fold(self.oldest_retained.max(self.retire_cursor).max(ruled), Revision::max)
     }
 
     pub(crate) fn gaps(&self) -> &[HistoryGap] {
@@ -191,7 +194,8 @@ impl KeptHistory {
         let erasure = read_optional_row(table, ERASED, |fields| {
             Ok(HistoryErasure { below: Revision(fields.i64()?), time_ms: fields.u64()? })
         })?;
-        Ok(Some(KeptHistory { rule, erasure, ..read_row(table, NAME, KeptHistory::decode)? }))
+        let dropped = read_optional_row(table, DROPPED, DroppedKeys::decode)?.unwrap_or_default();
+        Ok(Some(KeptHistory { rule, dropped, erasure, ..read_row(table, NAME, KeptHistory::decode)? }))
     }
 
     pub(crate) fn read_in(txn: &WriteTransaction, meta: &Meta) -> Result<Option<KeptHistory>, Error> {
@@ -217,6 +221,7 @@ impl KeptHistory {
         let table = &mut txn.open_table(META).in_table("meta")?;
         if let Some(rule) = self.rule {
             write_row(table, RULE, |out| rule.encode(out))?;
+            write_row(table, DROPPED, |out| self.dropped.encode(out))?;
         }
         if let Some(HistoryErasure { below, time_ms }) = self.erasure {
             write_row(table, ERASED, |out| out.extend([below.0.to_be_bytes(), time_ms.to_be_bytes()].as_flattened()))?;
@@ -269,7 +274,8 @@ impl KeptHistory {
             }
         }
         let policy = HistoryPolicy { retention, bytes_max, skip };
-        Ok(KeptHistory { policy, oldest_retained, retire_cursor, gaps, rule: None, erasure: None })
+        let dropped = DroppedKeys::default();
+        Ok(KeptHistory { policy, oldest_retained, retire_cursor, gaps, rule: None, dropped, erasure: None })
     }
 }
 
@@ -324,7 +330,7 @@ impl Db {
                 Some(kept) => kept.write(txn.redb)?,
                 None => {
                     let table = &mut txn.redb.open_table(META).in_table("meta")?;
-                    [NAME, RULE, ERASED].into_iter().try_for_each(|name| remove_row(table, name))?;
+                    [NAME, RULE, DROPPED, ERASED].into_iter().try_for_each(|name| remove_row(table, name))?;
                 }
             }
             let meta = Meta { features: before.features.with(Feature::KeptHistory, kept.is_some()), ..*before };

@@ -2,11 +2,11 @@
 //!
 //! ```text
 //! rule  given id u64 · earlier id u64 · waits for i64 · id of the cursors u64 ·
-//!       cursor i64 · cursor of drops i64 · spared behind i64 · spared up to i64 · selective up to i64 · changed up to i64
+//!       cursor i64 · cursor of drops i64 · spared behind i64 · spared up to i64
 //! ```
 //!
-//! The file has the feature `version-rule` while it lacks something that the rule has removed. The row itself belongs to
-//! no feature: it stays true if an earlier release writes to a file without that feature.
+//! The file has the feature `version-rule` from the first compaction on to which the rule applies, unless the rule is
+//! provisional. The row itself belongs to no feature: it stays true if an earlier release writes to a file without it.
 
 use crate::model::error::Error;
 use crate::model::fields::Fields;
@@ -21,13 +21,9 @@ pub(crate) struct RuleProgress {
     /// The rule to which the cursors belong.
     id: u64,
     /// The sweep has applied that rule to the versions that ended at or below this revision.
-    cursor: Revision,
+    pub(crate) cursor: Revision,
     /// Up to this one, it has also deleted the versions that the rule drops.
     drop_cursor: Revision,
-    /// Below this revision, a selective rule may have dropped any key.
-    pub(crate) selective_upto: Revision,
-    /// The rule has changed no version that ended above this revision.
-    pub(crate) changed_upto: Revision,
 }
 
 /// Which rule is in force. A start destroys no kept history: a new rule waits for the next compaction.
@@ -63,7 +59,7 @@ impl RuleProgress {
         if self.id != sweep_rule.rule.id() {
             return Revision::FIRST;
         }
-        let has_drops_left = self.drop_cursor < sweep_rule.deletes_upto();
+        let has_drops_left = self.drop_cursor < sweep_rule.drops_upto;
         Revision::FIRST.max(if has_drops_left { self.drop_cursor } else { self.cursor })
     }
 
@@ -73,17 +69,14 @@ impl RuleProgress {
             *self = RuleProgress { id, cursor: Revision(0), drop_cursor: Revision(0), ..*self };
         }
         self.cursor = self.cursor.max(reached);
-        self.drop_cursor = self.drop_cursor.max(reached.min(sweep_rule.deletes_upto()));
-        if sweep_rule.rule.is_selective() {
-            self.selective_upto = self.selective_upto.max(self.drop_cursor);
-        }
+        self.drop_cursor = self.drop_cursor.max(reached.min(sweep_rule.drops_upto));
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let RuleSchedule { given_id, earlier_id, waits_for } = self.schedule;
         out.extend([given_id, earlier_id, waits_for.0.cast_unsigned(), self.id].into_iter().flat_map(u64::to_be_bytes));
         let SparedSpan { behind, upto } = self.spared;
-        for revision in [self.cursor, self.drop_cursor, behind, upto, self.selective_upto, self.changed_upto] {
+        for revision in [self.cursor, self.drop_cursor, behind, upto] {
             out.extend(revision.0.to_be_bytes());
         }
     }
@@ -97,8 +90,6 @@ impl RuleProgress {
             cursor: Revision(fields.i64()?),
             drop_cursor: Revision(fields.i64()?),
             spared: SparedSpan { behind: Revision(fields.i64()?), upto: Revision(fields.i64()?) },
-            selective_upto: Revision(fields.i64()?),
-            changed_upto: Revision(fields.i64()?),
         })
     }
 }

@@ -13,8 +13,8 @@ use super::features::Feature;
 use super::meta::Meta;
 use super::meta_rows::{read_optional_row, write_row};
 use super::tables::META;
+use crate::db::DbReader;
 use crate::db::file::errors::InTable;
-use crate::db::{Db, DbReader};
 use crate::model::error::Error;
 use crate::model::fields::Fields;
 use crate::model::types::Revision;
@@ -83,15 +83,5 @@ impl DbReader {
     /// Errors: `Io`, `Corrupt`.
     pub(crate) fn undo_marks(&self) -> Result<UndoMarks, Error> {
         UndoMarks::read(&self.txn.open_table(META).in_table("meta")?)
-    }
-}
-
-impl Db {
-    /// Adds the feature, in one durable commit. Errors, all fatal: `Io`, `Corrupt`.
-    pub(crate) fn announce_undo_marks(&self) -> Result<(), Error> {
-        self.commit(|txn, before| {
-            let meta = Meta { features: before.features.with(Feature::UndoMarks, true), ..*before };
-            meta.write(txn.redb).map(|()| (meta, ()))
-        })
     }
 }

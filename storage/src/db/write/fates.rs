@@ -14,7 +14,7 @@ use crate::db::read::successions::{Succession, Visit};
 use crate::db::schema::layout::VersionAt;
 use crate::db::{IndexValue, Version};
 use crate::model::error::Error;
-use crate::model::history::{Fate, HistoryGap, SweepRule};
+use crate::model::history::{Fate, HistoryGap, SweepRule, is_missed};
 use crate::model::request::{Key, KeyRange};
 use crate::model::types::{Revision, RevisionPair};
 
@@ -29,7 +29,7 @@ impl Review<'_> {
     ) -> Result<Option<Replaced>, Error> {
         let Visit { at, key, .. } = visit;
         let rule = &sweep_rule.rule;
-        let may_drop = at.main <= sweep_rule.deletes_upto();
+        let may_drop = at.main <= sweep_rule.drops_upto;
         let previous = match previous {
             Some(previous) if at.main > self.oldest_by_key.of(key) => Some(previous.clone()),
             _ => self.stored_before(key, *at)?,
@@ -48,18 +48,21 @@ impl Review<'_> {
         }
 
         let mut left = None;
+        let mut follows_encrypted = false;
         if let Version::Put { value: stored, .. } = &previous
             && !stored.is_not_kept()
         {
             let value = self.value(previous_at, stored)?;
-            match rule.fate(key, &value, false) {
-                // The versions before it were decided when it arrived.
-                Fate::Kept if rule.is_encrypted(&value) => return Ok(None),
+            let fate = rule.fate(key, &value, false);
+            if fate == Fate::Dropped && may_drop && is_missed(&**rule, key, &value) {
+                self.step.dropped.add(key, at.main);
+            }
+            follows_encrypted = rule.is_encrypted(&value);
+            match fate {
                 Fate::Kept => {}
                 Fate::Dropped if !may_drop => {}
                 Fate::Dropped if self.stored_before(key, previous_at)?.is_none() => {
                     self.drop_before(visit);
-                    self.step.drops_put = true;
                     self.recount_if_same_revision(previous_at, *at);
                     return Ok(Some(Replaced::Nothing));
                 }
@@ -71,7 +74,9 @@ impl Review<'_> {
             }
         }
 
-        if let Version::Put { value: stored, .. } = change
+        // The versions before an encrypted one were decided when that one arrived.
+        if !follows_encrypted
+            && let Version::Put { value: stored, .. } = change
             && !stored.is_not_kept()
             && rule.is_encrypted(&self.value(*at, stored)?)
             && self.remove_plaintext(sweep_rule, visit, (previous_at, previous))?
@@ -92,7 +97,7 @@ impl Review<'_> {
             {
                 match self.value(at, stored) {
                     Ok(value) if sweep_rule.rule.is_encrypted(&value) => break,
-                    Ok(value) if sweep_rule.rule.fate(&visit.key, &value, true) == Fate::Kept => {}
+                    Ok(value) if sweep_rule.rule.fate(&visit.key, &value, true) != Fate::KeptWithoutValue => {}
                     Ok(_) | Err(Error::Corrupt { .. }) => plaintext.push(at),
                     Err(error) => return Err(error),
                 }

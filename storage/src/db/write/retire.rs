@@ -86,10 +86,9 @@ impl Db {
                 meta.compression.deltas_upto = meta.compression.deltas_upto.max(reached);
             }
             if let Some(rule) = rule {
-                let progress = kept.rule.get_or_insert_default();
-                progress.advance(rule, reached);
-                if step.drops_put || !step.without_value.is_empty() {
-                    progress.changed_upto = progress.changed_upto.max(reached);
+                kept.rule.get_or_insert_default().advance(rule, reached);
+                kept.dropped.add_all(&step.dropped);
+                if !rule.is_provisional {
                     meta.features = meta.features.with(Feature::VersionRule, true);
                 }
             }

@@ -18,7 +18,7 @@ use crate::db::schema::layout::{self, Row};
 use crate::db::usage::worst_sweep_bytes;
 use crate::db::{Db, DbReader, IndexValue, Version};
 use crate::model::error::Error;
-use crate::model::history::{HistoryGap, OldestRetained, SweepRule};
+use crate::model::history::{DroppedKeys, HistoryGap, OldestRetained, SweepRule};
 use crate::model::types::{Revision, RevisionPair};
 
 /// A step ends when it has read this share of the cache. Its commit then finds the pages there, beside those that it
@@ -45,8 +45,7 @@ pub(super) struct RetireStep {
     pub(super) without_value: BTreeMap<RevisionPair, Vec<u8>>,
     /// The keys that lose all versions before a visit.
     pub(super) drops: HashMap<Vec<u8>, RevisionPair>,
-    /// True if one of those keys loses a put.
-    pub(super) drops_put: bool,
+    pub(super) dropped: DroppedKeys,
     /// The gaps that a provisional rule leaves.
     pub(super) gaps: Vec<HistoryGap>,
     /// The kept history of the visited revisions, once the step is written.

@@ -63,7 +63,7 @@ use crate::db::schema::row_cursor::RowCursor;
 use crate::db::schema::sorted_edits::is_batch;
 use crate::db::schema::tables::TableId;
 use crate::db::schema::transaction::{DbTxn, Rows};
-use crate::db::{Db, Feature, KeptHistory, SweepReport};
+use crate::db::{Db, KeptHistory, SweepReport};
 use crate::model::error::Error;
 use crate::model::history::{HistoryGap, OldVersions, OldestRetained, SweepRule};
 use crate::model::request::KeyRange;
@@ -160,7 +160,6 @@ impl Db {
         let reader = self.reader()?;
         let kept = reader.kept().cloned();
         let target = kept.as_ref().map_or(compacted, |kept| kept.oldest_retained.min(compacted));
-        let changed_upto = kept.as_ref().map_or(compacted, |kept| kept.rule.unwrap_or_default().changed_upto);
         if let Some(kept) = kept
             && reader.swept() >= target.min(reader.applied().revision)
         {
@@ -173,9 +172,6 @@ impl Db {
             let swept =
                 run(txn, &mut meta, &Pass { cursor: before.cursor, target, rule: Rule::Expire, rows_max }, None)?;
             meta.cursor = swept.cursor;
-            if meta.cursor.main >= changed_upto {
-                meta.features = meta.features.with(Feature::VersionRule, false);
-            }
             write_meta(txn, &meta)?;
             Ok((meta, swept.report))
         })

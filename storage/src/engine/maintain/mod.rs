@@ -48,7 +48,7 @@ use std::time::Duration;
 use compaction::space::Remedy;
 
 use crate::db::file::pacer::Pacer;
-use crate::db::{Garbage, LargeValues};
+use crate::db::{Features, Garbage, LargeValues};
 use crate::engine::maintain::compression::Backlog;
 use crate::engine::maintain::defragmentation::DefragmentationRun;
 use crate::engine::maintain::next_task::{DueWork, IdleWork, Next};
@@ -61,7 +61,6 @@ use crate::engine::{corruption, space};
 use crate::memtable::Memtable;
 use crate::model::error::Error;
 use crate::model::types::Revision;
-use crate::wal::LogVersion;
 
 /// The interval between checks of free space. They also run while idle, because other programs use the disk too.
 const RETRY: Duration = Duration::from_millis(500);
@@ -155,7 +154,7 @@ impl Maintenance<'_> {
             Next::Measure => {}
             Next::Settings => {
                 compression::store_setting(self.shared)?;
-                announce_undo_marks(self.shared)?;
+                announce_features(self.shared)?;
             }
             Next::OldMarks => self.step_in_place(|thread| thread.old_marks.step(thread.shared))?,
             Next::Recode => self.step_in_place(|thread| thread.backlog.step(thread.shared))?,
@@ -212,9 +211,8 @@ impl Maintenance<'_> {
             self.defragmentation.abandon(self.shared, Error::Stopped);
         }
         self.end_pins();
-        if self.shared.sequencer.knows(LogVersion::VERSION_RULE) {
-            self.shared.published().retention.finalize_rule();
-        }
+        let is_provisional = self.shared.sequencer.has_member_before_rule();
+        self.shared.published().retention.set_provisional(is_provisional);
         self.defragmentation.record_space(self.shared);
         let old_db_is_gone = self.defragmentation.let_go(self.shared);
         if old_db_is_gone && self.shared.published().disk.sizes().beside_bytes > self.defragmentation.bytes() {
@@ -242,7 +240,7 @@ impl Maintenance<'_> {
             defragmentation: self.defragmentation.is_running(),
             scrub: !self.shared.requests.scrubs.is_empty(),
             policy: head.retention.policy_waits() || head.retention.rows_are_due(),
-            settings: head.compression_asked.is_some() || head.undo_marks_asked,
+            settings: head.compression_asked.is_some() || head.features_asked != Features::NONE,
             measurement: head.disk.waits().measurements_done < head.disk.waits().measurements_asked,
             sweep: if head.retention.sweep_is_due() { Some(head.retention.droppable()) } else { None },
             oldest_retained: head.retention_is_due(self.shared.clock.monotonic()),
@@ -409,15 +407,21 @@ fn sweep(shared: &Shared, droppable: Revision, within: &RangeInclusive<usize>, r
     Ok(())
 }
 
-/// Stores the feature that the mark of an undo needs, if one waits for it. Errors: `NoSpace`, `Io`, `Corrupt`.
-fn announce_undo_marks(shared: &Shared) -> Result<(), Error> {
-    if !shared.published().undo_marks_asked {
+/// Stores the features for which a command waits. Errors: `NoSpace`, `Io`, `Corrupt`.
+fn announce_features(shared: &Shared) -> Result<(), Error> {
+    let asked = shared.published().features_asked;
+    if asked == Features::NONE {
         return Ok(());
     }
     let db = shared.db();
     db.reserve_sweep(1)?;
-    db.announce_undo_marks()?;
-    publish(shared, |head| head.undo_marks_asked = false)
+    db.announce(asked)?;
+    publish(shared, |head| {
+        // Another feature may have been asked for meanwhile.
+        if head.features_asked == asked {
+            head.features_asked = Features::NONE;
+        }
+    })
 }
 
 /// Pauses after a step that began at `begun`, to leave disk and processor to the clients. There is no pause while a

@@ -11,13 +11,12 @@ use std::collections::BTreeSet;
 use crate::engine::queue::Queued;
 use crate::memtable::rows::AlarmRow;
 use crate::model::error::Error;
+use crate::model::history::COMPACTOR_KEY;
 use crate::model::request::{AlarmKind, Op, Put, PutValue};
 use crate::model::types::{MemberId, Revision};
 use crate::mvcc::apply::State;
 use crate::mvcc::apply::command::Command;
 
-/// The key by which apiservers agree who compacts.
-pub const COMPACTOR_KEY: &[u8] = b"compact_rev_key";
 /// Its value is a revision in decimal.
 const VALUE_BYTES_MAX: usize = 32;
 /// The puts that may pass a full store between two compactions. A client that never compacts gains no space by them.

@@ -43,7 +43,6 @@ pub(crate) use admission::{Admission, Shortage};
 pub(crate) use alarm::stop_puts;
 pub(crate) use ballast_size::{cover_large_frame, measure_before_deleting};
 pub(crate) use checks::SpaceChecks;
-pub use compactor::COMPACTOR_KEY;
 pub(crate) use compactor::{CompactorPasses, is_compactor_put, lift_alarms};
 pub(crate) use disk_state::{DiskCondition, DiskEvent};
 pub(crate) use disk_use::DiskUse;

@@ -31,12 +31,11 @@ const STEP_KEYS: usize = 1024;
 /// closed; a view does not keep it open.
 #[derive(Debug)]
 pub struct HistoryView {
-    keyspace: Keyspace,
-    sources: Sources,
+    pub(super) keyspace: Keyspace,
+    pub(super) sources: Sources,
     retained: OldestRetained,
     /// `None` in a library, and until a server's rule applies.
-    rule: Option<RuleInView>,
-    selective_below: Revision,
+    pub(super) rule: Option<RuleInView>,
     oldest_retained_if_quiet: Revision,
     current: Revision,
     bytes_max: u64,
@@ -109,15 +108,12 @@ impl ServerHandle<'_> {
             drops_upto: given.drops_upto,
             rule: given.rule,
         });
-        let selective = rule.iter().filter(|applied| applied.rule.is_selective()).map(|applied| applied.drops_upto);
-        let selective_below = selective.fold(progress.selective_upto, Revision::max);
         HistoryView {
             keyspace: self.0.unowned(),
             sources: head.sources.clone(),
             oldest_retained_if_quiet: retained.of_all_keys,
             retained,
             rule,
-            selective_below,
             current: head.revision,
             time: head.time,
             last_time: Mutex::new(None),
@@ -166,12 +162,6 @@ impl HistoryView {
     /// The bytes of old versions in the database file, and the limit for the compacted ones among them.
     pub fn bytes(&self) -> (u64, u64) {
         (self.sources.db.old_bytes(), self.bytes_max)
-    }
-
-    /// Below this revision, a server has kept the old versions of Kubernetes' objects only. Any other key may have
-    /// existed there although a read does not find it.
-    pub fn selective_below(&self) -> Revision {
-        self.selective_below
     }
 
     /// The test whether a server's undo has written a revision. A server remembers some thousands of undos.

@@ -69,8 +69,8 @@ impl RuleInView {
         let is_encrypted_later = Some(at) < of_key.encrypted_at;
         let must_outlast = match self.rule.fate(put.key(), value, is_encrypted_later) {
             Fate::Kept => return Ok(true),
-            Fate::Dropped if !is_encrypted_later => self.drops_upto,
-            Fate::Dropped | Fate::KeptWithoutValue => self.compacted,
+            Fate::Dropped => self.drops_upto,
+            Fate::KeptWithoutValue => self.compacted,
         };
         let visible = sources.get(put.key(), RevisionPair::last_of(must_outlast.max(at.main)))?;
         Ok(at.main > must_outlast || visible.is_some_and(|visible| visible.revision_pair() == at))
@@ -155,7 +155,7 @@ impl RuleInView {
 }
 
 /// `None` for a value that is corrupt or not kept. The sweep leaves such a version as it is.
-fn readable_value(sources: &Sources, put: &FoundVersion) -> Result<Option<Bytes>, Error> {
+pub(super) fn readable_value(sources: &Sources, put: &FoundVersion) -> Result<Option<Bytes>, Error> {
     match sources.key_value(put) {
         Ok(found) => Ok(Some(found.value)),
         Err(Error::Corrupt { .. } | Error::Compacted { .. }) => Ok(None),

@@ -69,6 +69,7 @@ impl Keyspace {
             refusals_at_close: OnceLock::new(),
             auto_compaction: Mutex::default(),
             unswept_keys: Mutex::default(),
+            found_drops: Mutex::default(),
             compacted_at_open,
         });
 

@@ -12,6 +12,7 @@ use crate::keyspace::committed::Committed;
 use crate::keyspace::handles::ServerHandle;
 use crate::keyspace::leases::{done, granted};
 use crate::keyspace::pending::Pending;
+use crate::keyspace::server::compaction_prelude::CompactionPrelude;
 use crate::keyspace::writes::{check, pick_deleted, pick_put, pick_txn};
 use crate::model::access::{Access, AccessChange, Caller, Judged};
 use crate::model::error::Error;
@@ -81,13 +82,15 @@ impl OnBehalf<'_> {
     }
 
     /// Needs the role `root`, as the next two do. Each begins when it is polled.
-    pub fn compact(self, upto: Revision) -> Pending<Judged<Revision>> {
-        self.send_compaction(upto, Command::Compact(upto.0), revision)
+    pub fn compact(self, upto: Revision, prelude: CompactionPrelude) -> Pending<Judged<Revision>> {
+        Pending::new(prelude.compact(self.keyspace.unowned(), Some(self.caller), upto))
     }
 
     /// Replies with the compacted revision.
-    pub fn forget(self, range: KeyRange, upto: Revision) -> Pending<Judged<Revision>> {
-        self.send_compaction(upto, Command::Forget(range, upto.0), revision)
+    pub fn forget(self, range: KeyRange, upto: Revision, prelude: CompactionPrelude) -> Pending<Judged<Revision>> {
+        let keyspace = self.keyspace.unowned();
+        let forgotten = prelude.then(keyspace, Some(self.caller), upto, Command::Forget(range, upto.0));
+        Pending::new(async move { Ok(forgotten.await?.map(|(begins, _)| begins)) })
     }
 
     /// Like `compact`, and leaves no kept history below `upto`. That also holds if the error is `Compacted` because
@@ -100,30 +103,16 @@ impl OnBehalf<'_> {
         let is_outdated = upto < head.compacted;
         drop(head);
         if is_outdated || !may_keep {
-            return self.compact(upto);
+            return self.compact(upto, CompactionPrelude::default());
         }
 
-        let erased = self.send_compaction(upto, Command::Forget(KeyRange::all(), upto.0), done);
+        let erasure = Command::Forget(KeyRange::all(), upto.0);
+        let erased = CompactionPrelude::default().then(keyspace.unowned(), Some(self.caller), upto, erasure);
         Pending::new(async move {
             match erased.await? {
                 Ok((compacted, false)) => Err(Error::Compacted { asked: upto.0, compacted: compacted.0 }),
                 judged => Ok(judged.map(|_| keyspace.revision())),
             }
-        })
-    }
-
-    /// Sends a command once the watches that are up to date have all their events up to `upto`.
-    fn send_compaction<T: Send + 'static>(
-        self,
-        upto: Revision,
-        command: Command,
-        pick: fn(Reply) -> Option<T>,
-    ) -> Pending<Judged<T>> {
-        let keyspace = self.keyspace.unowned();
-        let caller = self.caller;
-        Pending::new(async move {
-            keyspace.inner.hub.wait_for(upto.min(keyspace.revision())).await;
-            keyspace.server().on_behalf_of(caller).send(command, pick).await
         })
     }
 

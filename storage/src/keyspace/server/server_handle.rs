@@ -17,7 +17,7 @@ use crate::model::types::Revision;
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::recovery::RecoveredState;
 use crate::mvcc::apply::time::ClockCorrection;
-use crate::wal::{DirectoryLoss, LogVersion};
+use crate::wal::DirectoryLoss;
 
 impl ServerHandle<'_> {
     /// For the server of a single node. A write times out also on a sound disk, unless it deletes a range or a lease.
@@ -93,12 +93,10 @@ impl ServerHandle<'_> {
     /// Sets which old versions become kept history. Call it before `keep_history`, which stores since when it applies.
     pub fn set_version_rule(self, rule: Arc<dyn VersionRule>) {
         let shared = &self.0.inner.shared;
-        let is_final = shared.sequencer.knows(LogVersion::VERSION_RULE);
+        let is_provisional = shared.sequencer.has_member_before_rule();
         shared.publish_db(|head| {
             head.retention.set_rule(rule, self.0.inner.compacted_at_open);
-            if is_final {
-                head.retention.finalize_rule();
-            }
+            head.retention.set_provisional(is_provisional);
         });
     }
 

@@ -3,11 +3,11 @@
 use storage_types::SpaceUse;
 
 use crate::db::DbReader;
-use crate::engine::space::COMPACTOR_KEY;
 use crate::keyspace::Keyspace;
 use crate::keyspace::handles::MaintenanceHandle;
 use crate::memtable::replaced::VersionSpace;
 use crate::model::error::Error;
+use crate::model::history::COMPACTOR_KEY;
 use crate::model::history::{HistoryErasure, HistoryLoss};
 use crate::model::types::{Revision, RevisionPair};
 

@@ -11,7 +11,8 @@ use crate::db::Feature;
 use crate::fs::sim::{CrashStyle, Prng};
 use crate::tests::compression::object;
 
-/// The first byte of a value is its class: object, Secret, encrypted, or anything else.
+/// The first byte of a value is its class: object, Secret, encrypted, a Lease in plaintext (`l`) or encrypted (`E`), or
+/// anything else.
 #[derive(Debug)]
 struct FirstByteRule {
     keeps_others: bool,
@@ -28,7 +29,8 @@ impl VersionRule for FirstByteRule {
 
     fn fate(&self, _: &[u8], value: &[u8], is_encrypted_later: bool) -> Fate {
         match value[0] {
-            b'x' if !self.keeps_others => Fate::Dropped,
+            b'x' if !self.keeps_others && !is_encrypted_later => Fate::Dropped,
+            b'l' | b'E' => Fate::Dropped,
             b'e' => Fate::Kept,
             class if class == b's' || is_encrypted_later => Fate::KeptWithoutValue,
             _ => Fate::Kept,
@@ -36,11 +38,11 @@ impl VersionRule for FirstByteRule {
     }
 
     fn is_encrypted(&self, value: &[u8]) -> bool {
-        value[0] == b'e'
+        value[0].eq_ignore_ascii_case(&b'e')
     }
 
-    fn is_selective(&self) -> bool {
-        !self.keeps_others
+    fn is_foreign(&self, value: &[u8]) -> bool {
+        value[0] == b'x'
     }
 }
 
@@ -76,7 +78,7 @@ impl Versions {
         let is_encrypted_later = has_class(&versions[nth..], |class| class == b'e');
         match (FirstByteRule { keeps_others: false }).fate(b"", value, is_encrypted_later) {
             Fate::Kept => Read::Value(value.clone()),
-            Fate::Dropped if !has_class(&versions[..nth], |class| class != b'x') => Read::Absent,
+            _ if !has_class(&versions[..=nth], |class| class != b'x') => Read::Absent,
             Fate::Dropped | Fate::KeptWithoutValue => Read::NotKept,
         }
     }
@@ -92,6 +94,13 @@ impl Versions {
                 assert_eq!(found.as_ref().map(PastVersion::place), in_scan.map(PastVersion::place), "{name} at {at}");
                 assert_eq!(read(&view, name, at), self.expected(name, at, compacted), "{name} at {at} of {compacted}");
             }
+        }
+
+        for (name, versions) in &self.0 {
+            let is_foreign = |value: &Option<Bytes>| value.as_ref().is_some_and(|value| value[0] == b'x');
+            let ends = versions.windows(2).filter(|pair| is_foreign(&pair[0].1)).map(|pair| pair[1].0);
+            let last = ends.filter(|end| *end <= compacted).max().unwrap_or(0);
+            assert_eq!(view.dropped_below(&KeyRange::single(key(name)), &ToTheEnd), Ok(Revision(last)), "{name}");
         }
     }
 
@@ -124,6 +133,10 @@ fn read(view: &HistoryView, name: &str, at: i64) -> Read {
         Some(Err(Error::Compacted { .. })) => Read::NotKept,
         Some(found) => Read::Value(found.unwrap().value),
     }
+}
+
+fn dropped_below(keyspace: &Keyspace) -> i64 {
+    keyspace.history().dropped_below(&KeyRange::all(), &ToTheEnd).unwrap().0
 }
 
 /// Bytes that only the version of this revision has, and that do not compress.
@@ -252,11 +265,11 @@ fn a_new_rule_waits_for_the_next_compaction_and_the_earlier_one_holds_until_then
         keyspace = open(&machine);
         assert_eq!(read(&keyspace.history(), "other", other), Read::Value("x".into()));
         assert_eq!(read(&keyspace.history(), "secret", secret), Read::NotKept);
-        assert_eq!(keyspace.history().selective_below(), Revision(0));
+        assert_eq!(dropped_below(&keyspace), 0);
         settle(&keyspace);
     }
 
-    let last = replace(&keyspace, "object", "o");
+    replace(&keyspace, "object", "o");
     assert_eq!(read(&keyspace.history(), "other", other), Read::Absent);
     settle(&keyspace);
 
@@ -264,7 +277,7 @@ fn a_new_rule_waits_for_the_next_compaction_and_the_earlier_one_holds_until_then
     machine = machine.after_power_cut(CrashStyle::Sectors);
     keyspace = open_with(&machine, Some(FirstByteRule { keeps_others: true }));
     replace(&keyspace, "object", "o");
-    assert_eq!(keyspace.history().selective_below(), Revision(last + 1));
+    assert_eq!(dropped_below(&keyspace), other + 1);
 }
 
 #[test]
@@ -285,21 +298,45 @@ fn a_put_that_its_own_revision_deletes_stays_for_a_watch_from_there() {
 }
 
 #[test]
-fn the_feature_lasts_as_long_as_history_that_the_rule_has_changed() {
+fn the_feature_precedes_the_first_compaction_that_keeps_history() {
     let machine = Machine::new(1);
-    let keyspace = open(&machine);
+    let keyspace = Keyspace::open(&dir(), small(), machine.environment()).unwrap();
+    keyspace.server().set_version_rule(Arc::new(FirstByteRule { keeps_others: false }));
+    keyspace.keep_history(Some(HistoryPolicy::new(Duration::from_hours(24)))).unwrap();
     let has_feature = || keyspace.inner.shared.view().sources.db.has_feature(Feature::VersionRule);
-    replace(&keyspace, "object", "o");
-    settle(&keyspace);
-    assert!(!has_feature());
+    let written = keyspace.put(put("secret", "s")).wait().unwrap().revision;
+    keyspace.server().prepare_compaction(written.next(), &ToTheEnd).unwrap();
+    assert!(!has_feature(), "that compaction will fail");
 
+    keyspace.server().prepare_compaction(written, &ToTheEnd).unwrap();
+    assert!(has_feature());
+}
+
+#[test]
+fn leases_that_become_encrypted_before_a_forget_are_still_dropped() {
+    let keyspace = open(&Machine::new(1));
+    let first = keyspace.put(put("lease", "l")).wait().unwrap().revision;
+    let encrypted = keyspace.put(put("lease", "E")).wait().unwrap().revision;
+    keyspace.forget(KeyRange::single(key("leak")), encrypted).wait().unwrap();
+    settle(&keyspace);
+
+    replace(&keyspace, "lease", "E");
+    settle(&keyspace);
+    for at in first.0..keyspace.revision().0 {
+        assert_eq!(read(&keyspace.history(), "lease", at), Read::Absent);
+    }
+    assert_eq!(dropped_below(&keyspace), 0, "nobody misses a Lease");
+}
+
+#[test]
+fn an_erasure_of_kept_history_is_reported() {
+    let keyspace = open(&Machine::new(1));
     replace(&keyspace, "secret", "s");
     settle(&keyspace);
-    assert!(has_feature() && keyspace.maintenance().history_erasure().is_none());
+    assert!(keyspace.maintenance().history_erasure().is_none());
 
     let erased = keyspace.forget(KeyRange::all(), keyspace.revision()).wait().unwrap();
     settle(&keyspace);
-    assert!(!has_feature());
     assert_eq!(keyspace.maintenance().history_erasure().map(|erasure| erasure.below), Some(erased));
     assert_eq!(keyspace.maintenance().take_history_losses()[0].cause, LossCause::Compaction);
 }
@@ -336,7 +373,7 @@ fn a_forget_costs_no_other_key_its_history_until_the_next_compaction() {
     for _ in 0..2 {
         let spared = || Read::Value("x".into());
         assert_eq!(reads(&keyspace), [Read::Absent, spared(), Read::NotKept, spared()]);
-        assert_eq!(keyspace.history().selective_below(), Revision(compacted + 1));
+        assert_eq!(dropped_below(&keyspace), compacted + 1);
         settle(&keyspace);
         machine = machine.after_power_cut(CrashStyle::Sectors);
         keyspace = open(&machine);

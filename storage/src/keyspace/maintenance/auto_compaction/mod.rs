@@ -20,9 +20,10 @@ use crate::keyspace::maintenance::auto_compaction::by_age::AgeCompactor;
 use crate::keyspace::maintenance::auto_compaction::defragmenter::Defragmenter;
 use crate::keyspace::maintenance::auto_compaction::for_space::SpaceCompactor;
 use crate::keyspace::maintenance::auto_compaction::settings::{EarlyCompaction, UpkeepEvent, UpkeepSettings};
-use crate::keyspace::pending::block_on;
+use crate::keyspace::pending::{Pending, block_on};
 use crate::locks::lock;
 use crate::model::error::Error;
+use crate::model::permit::ToTheEnd;
 use crate::model::types::Revision;
 
 mod by_age;
@@ -122,8 +123,9 @@ impl Keyspace {
     /// Compacts at `target`, and waits for the outcome. It is no error if a client has compacted that far already.
     /// Errors: `OutcomeUnknown` after the timeout; the others of `compact`.
     fn compact_within(&self, target: Revision, timeout: Duration) -> Result<(), Error> {
+        let prelude = self.server().prepare_compaction(target, &ToTheEnd)?.of_automatic(target);
         let deadline = self.inner.timers.sleep(timeout);
-        match block_on(deadline.limit(self.compact(target))) {
+        match block_on(deadline.limit(Pending::new(prelude.compact(self.unowned(), None, target)))) {
             Ok(Some(_)) | Err(Error::Compacted { .. }) => Ok(()),
             Ok(None) => Err(Error::OutcomeUnknown),
             Err(error) => Err(error),
