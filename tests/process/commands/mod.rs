@@ -1,5 +1,6 @@
 //! The commands for keys and for maintenance, and the server's hints at its ways in.
 
+mod clones;
 mod files;
 mod password_prompt;
 mod past_dumps;

@@ -27,6 +27,7 @@ mod undo_judge;
 mod undo_lived_in;
 mod undo_safety;
 mod undo_size;
+mod undo_snapshot;
 mod undo_withholding;
 mod users;
 mod watches;

@@ -8,7 +8,7 @@ use super::last_change::{deleted, text};
 use super::lived_in::LivedInStore;
 
 /// An object as an apiserver stores it. `path` is `NAMESPACE/NAME` or `NAME`.
-fn stored(folder: &str, kind: &str, path: &str, metadata: Value, data: &str) -> String {
+pub(super) fn stored(folder: &str, kind: &str, path: &str, metadata: Value, data: &str) -> String {
     let (namespace, name) = path.split_once('/').map_or((None, path), |(namespace, name)| (Some(namespace), name));
     let mut object = json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, "data": {"v": data}});
     object["metadata"]["name"] = name.into();
@@ -19,7 +19,7 @@ fn stored(folder: &str, kind: &str, path: &str, metadata: Value, data: &str) -> 
     format!("/registry/{folder}/{path}={object}")
 }
 
-fn namespace(name: &str) -> String {
+pub(super) fn namespace(name: &str) -> String {
     stored("namespaces", "Namespace", name, json!({}), "")
 }
 
@@ -27,19 +27,19 @@ fn terminating(name: &str) -> String {
     stored("namespaces", "Namespace", name, json!({"deletionTimestamp": "2027-01-01T00:00:00Z"}), "")
 }
 
-fn conf(path: &str, data: &str) -> String {
+pub(super) fn conf(path: &str, data: &str) -> String {
     stored("configmaps", "ConfigMap", path, json!({}), data)
 }
 
-fn secret(path: &str) -> String {
+pub(super) fn secret(path: &str) -> String {
     stored("secrets", "Secret", path, json!({}), "cGFzcw==")
 }
 
-fn encrypted(path: &str, bytes: &str) -> String {
+pub(super) fn encrypted(path: &str, bytes: &str) -> String {
     format!("/registry/secrets/{path}=k8s:enc:aescbc:v1:one:{bytes}")
 }
 
-fn controlled_by(kind: &str, name: &str) -> Value {
+pub(super) fn controlled_by(kind: &str, name: &str) -> Value {
     json!({"ownerReferences": [{"kind": kind, "name": name, "uid": name, "controller": true}]})
 }
 
@@ -56,7 +56,7 @@ async fn shop_with(objects: &[String]) -> LivedInStore {
 
 /// Returns all the output of a command.
 #[track_caller]
-fn check(store: &LivedInStore, user: &str, line: &str, code: i32, parts: &[&str]) -> String {
+pub(super) fn check(store: &LivedInStore, user: &str, line: &str, code: i32, parts: &[&str]) -> String {
     let ended = store.run_as(user, line);
     let said = ended.stdout + &ended.stderr;
     assert!(ended.status.code() == Some(code) && parts.iter().all(|part| said.contains(part)), "{line}:\n{said}");
@@ -64,7 +64,7 @@ fn check(store: &LivedInStore, user: &str, line: &str, code: i32, parts: &[&str]
 }
 
 /// The arguments of the last undo that an output suggests.
-fn last_undo(said: &str) -> String {
+pub(super) fn last_undo(said: &str) -> String {
     let line = said.lines().rev().find_map(|line| line.strip_prefix("  sternpost undo ")).expect(said);
     format!("undo --yes --no-wait {line}")
 }
@@ -289,4 +289,22 @@ async fn a_gap_fails_the_undo_of_a_namespace_or_definition_only_if_it_may_hide_t
         assert_eq!(said.matches("\nlost      /registry/secrets/: ").count(), 1, "{said}");
     }
     check(&store, "ann", &format!("undo {first}..{first} crd/widgets.example.com --dry-run"), 0, &["restores 1,"]);
+}
+
+#[tokio::test]
+async fn what_is_not_kept_is_neither_called_missing_nor_offered_as_an_undo() {
+    let mut store = shop_with(&[secret("shop/db")]).await;
+    let lease = |holder| stored("leases", "Lease", "shop/lock", json!({}), holder);
+    write_all(&mut store.client, &[lease("a")]).await;
+    let then = store.client.put("/then", "", None).await.unwrap().header().unwrap().revision();
+    write_all(&mut store.client, &[lease("b")]).await;
+    store.client.delete("/registry/secrets/shop/db", None).await.unwrap();
+    store.live_on().await;
+
+    let said = check(&store, "ann", &format!("show -n shop lease/lock --at {then}"), 1, &["/registry/leases/"]);
+    assert!(!said.contains("did not exist"), "{said}");
+    for keys in ["-n shop secret/db".to_owned(), format!("-n shop --since {then}")] {
+        let said = check(&store, "ann", &format!("history {keys}"), 0, &["the old value is not kept"]);
+        assert!(!said.contains("sternpost undo"), "{said}");
+    }
 }

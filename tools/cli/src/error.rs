@@ -58,9 +58,14 @@ pub(crate) enum CommandError {
          --snapshot, or choose a later moment or another prefix"
     )]
     ValueNotKept(String),
-    #[error("the snapshot ends earlier, at {0}; leave out --at to read that state")]
+    #[error(
+        "--except {0} means none of the keys; give a type as kubectl names it, TYPE/NAME, a whole key, or a prefix \
+         with its final slash"
+    )]
+    UnknownException(String),
+    #[error("the snapshot ends earlier, at {0}; name no moment to read that state")]
     AfterSnapshot(String),
-    #[error("a snapshot of etcd has no times; give --at a revision, or leave it out")]
+    #[error("a snapshot of etcd has no times; give a revision, or name no moment")]
     UndatedSnapshot,
     #[error(
         "that time lies over 12 hours back, as it is {now} here; add your zone, or begin with `today` or `yesterday`"

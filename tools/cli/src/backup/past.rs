@@ -1,6 +1,6 @@
 //! Takes the past for `history`, `show`, `diff`, `undo` and `dump` from a backup or a snapshot, in a temporary store.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use archive::{
     ArchiveError, Catalog, Download, Moment, Reader, RestorePlan, RestoreRequest, TemporaryStore, TimelineId,
@@ -19,6 +19,9 @@ use crate::error::CommandError;
 #[derive(Args, Clone)]
 #[command(next_help_heading = "Backup")]
 pub(crate) struct PastFlags {
+    /// Take the past from this snapshot of Sternpost or etcd; its end is the default moment
+    #[arg(long, value_name = "FILE", conflicts_with = "backup")]
+    pub(crate) snapshot: Option<PathBuf>,
     /// Take the past from the backup at this URL
     #[arg(long, value_name = "URL")]
     pub(crate) backup: Option<String>,
@@ -29,6 +32,7 @@ pub(crate) struct PastFlags {
 }
 
 /// The keys and the moments that a command will ask about, as the user has named them.
+#[derive(Clone)]
 pub(crate) struct PastNeed {
     pub(crate) key: Option<String>,
     pub(crate) prefix: Option<String>,
@@ -98,27 +102,31 @@ pub(crate) fn of_backup(
     Ok((restored.client, restored.end.revision, at))
 }
 
-/// The keys of a prefix in a snapshot, and its revision. Fails if the snapshot cannot know the moment `at`.
-pub(crate) fn of_snapshot(file: &Path, prefix: &str, at: Option<When>) -> Result<(ApiClient, i64), CommandError> {
+/// The wanted keys of a snapshot, and its end. Fails if the snapshot cannot know one of the moments.
+pub(crate) fn of_snapshot(
+    file: &Path,
+    is_wanted: impl Fn(&[u8]) -> bool,
+    moments: impl IntoIterator<Item = When>,
+) -> Result<(ApiClient, pb::Moment), CommandError> {
     let snapshot = SnapshotFile::open_database(&RealFs, file, false)?;
     let info = snapshot.info();
-    let is_later = match at.map(super::moment).transpose()? {
-        Some(Moment::Revision(revision)) => revision > info.revision,
-        Some(Moment::Time(_)) if info.created_ms == 0 => return Err(CommandError::UndatedSnapshot),
-        Some(Moment::Time(time_ms)) => time_ms > info.created_ms,
-        Some(Moment::Newest) | None => false,
-    };
-    if is_later {
-        let end = pb::Moment { revision: info.revision.0, time_ms: info.created_ms };
-        return Err(CommandError::AfterSnapshot(when::moment(end)));
+    let end = pb::Moment { revision: info.revision.0, time_ms: info.created_ms };
+    for at in moments {
+        let is_later = match super::moment(at)? {
+            Moment::Revision(revision) => revision > info.revision,
+            Moment::Time(_) if info.created_ms == 0 => return Err(CommandError::UndatedSnapshot),
+            Moment::Time(time_ms) => time_ms > info.created_ms,
+            Moment::Newest => false,
+        };
+        if is_later {
+            return Err(CommandError::AfterSnapshot(when::moment(end)));
+        }
     }
 
     let scratch = std::env::temp_dir();
     let client = open_temporary(&scratch, |dir, options, environment| {
         let mut import = Import::begin(dir, info.compacted, options, environment)?;
-        snapshot.each_change(
-            |change| if change.key.starts_with(prefix.as_bytes()) { import.add(change) } else { Ok(()) },
-        )?;
+        snapshot.each_change(|change| if is_wanted(&change.key) { import.add(change) } else { Ok(()) })?;
         snapshot.each_mark(|(time_ms, revision)| import.add_mark(time_ms, revision))?;
         // An import dates its own revision with the present time.
         import.finish(info.revision.next(), &[]).map(drop)
@@ -129,7 +137,7 @@ pub(crate) fn of_snapshot(file: &Path, prefix: &str, at: Option<When>) -> Result
         }
         other => other.into(),
     })?;
-    Ok((client, info.revision.0))
+    Ok((client, end))
 }
 
 /// The old versions in a backup.
@@ -221,7 +229,7 @@ fn open_temporary<E: From<storage::Error>>(
 }
 
 /// True for the keys that the command may ask about: the selected ones, and the objects that those may depend on.
-fn is_wanted(need: &PastNeed, key: &[u8]) -> bool {
+pub(crate) fn is_wanted(need: &PastNeed, key: &[u8]) -> bool {
     let root = need.etcd_prefix.as_str();
     let literal = need.prefix.as_deref().or(need.key.as_deref().filter(|key| key.starts_with('/')));
     match (literal, need.namespace.as_deref()) {

@@ -10,6 +10,7 @@ mod resumption;
 mod starting_member;
 
 use std::ops::Deref;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
@@ -99,14 +100,17 @@ impl Deref for Client {
 impl Client {
     pub(crate) async fn connect(connection: &Connection) -> Result<Client, CommandError> {
         let (calls, endpoint) = endpoint::connect(connection, None).await?;
-        Ok(Client {
-            calls,
-            connection: connection.clone(),
-            endpoint,
-            outage_begun: None,
-            outage_max: OUTAGE_MAX,
-            cluster_id: None,
-        })
+        Ok(Client::new(calls, connection, endpoint))
+    }
+
+    /// Reads a store in this process, which has the contents of a file. Advised commands still get the connection's flags.
+    pub(crate) fn of_file(calls: ApiClient, file: &Path, connection: &Connection) -> Client {
+        Client::new(calls, connection, ChosenEndpoint { name: file.display().to_string(), has_leader: true })
+    }
+
+    fn new(calls: ApiClient, connection: &Connection, endpoint: ChosenEndpoint) -> Client {
+        let connection = connection.clone();
+        Client { calls, connection, endpoint, outage_begun: None, outage_max: OUTAGE_MAX, cluster_id: None }
     }
 
     pub(crate) fn connection(&self) -> &Connection {

@@ -4,7 +4,7 @@ use objects::escaped_line;
 use tools_history_client::{BatchEntry, ChangeBatch, ChangeList, ChangeStory, NearbyChanges, pb};
 
 use super::HistoryRun;
-use super::listing::print_date;
+use super::listing::{NOT_KEPT, print_date};
 use crate::console::{counted, print, print_row};
 use crate::error::CommandError;
 
@@ -189,10 +189,21 @@ impl HistoryRun<'_> {
             print(format_args!("folded: {changes} of this kind ({advice})"))?;
         }
 
+        if self.snapshot_end.is_some() {
+            return Ok(());
+        }
         if is_undoable && batch.revisions().is_none() {
             return print("this batch may begin earlier; for its undo, use --since instead of --limit");
         }
         let Some(command) = batch.command(&self.selection, &self.question.repeated_flags()) else { return Ok(()) };
+        let lost = batch.entries.iter().filter(|entry| entry.lacks_value && entry.verb() != "created").count();
+        if lost > 0 {
+            print(format_args!("no undo for {}: {NOT_KEPT}", counted(lost as u64, "change")))?;
+        }
+        if lost == batch.count {
+            return Ok(());
+        }
+
         let origin = match (batch.release(), batch.tool()) {
             (Some(release), _) => format!(" of the Helm release {}", escaped_line(release)),
             (None, "") => String::new(),

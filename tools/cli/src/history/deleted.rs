@@ -97,6 +97,9 @@ fn counts(deletions: &Deletions) -> Vec<String> {
 }
 
 fn advice(inquiry: &HistoryRun<'_>, deletions: &Deletions, since: i64, until: i64) -> Vec<String> {
+    if inquiry.snapshot_end.is_some() {
+        return Vec::new();
+    }
     let whole = &inquiry.selection;
     let part = deletions.cluster.as_ref().and_then(|cluster| whole.clone().within(cluster));
     let selection = part.as_ref().unwrap_or(whole);

@@ -8,7 +8,7 @@ use tools_history_client::when::{self, When};
 use tools_history_client::{ChangeStory, Deletions, HistoryExtent, LastChangeKind, pb};
 
 use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
-use super::{ChangeView, HistoryRequest, HistoryRun, StatusView, deleted, follow};
+use super::{ChangeView, HistoryRequest, HistoryRun, StatusView, deleted, follow, snapshot};
 use crate::arguments::{Format, WithSources, formats};
 use crate::backup::past::PastFlags;
 use crate::console::{counted, print, print_row};
@@ -16,6 +16,7 @@ use crate::error::CommandError;
 
 const HELP: &str = "The name after \"by\" is a tool, not a person: the field manager that owns the changed fields.
 With -o json each change is one line, and the heading goes to stderr.";
+pub(super) const NOT_KEPT: &str = "the old value is not kept; --backup URL or --snapshot FILE may have it";
 const UNDO_HELP: &str = "The text for one key ends with the command that undoes its last change.
 The text for several keys groups the changes into batches, each with its undo command below it. One mistake can make several.
 It hides the writes of controllers and of keys with a lease, and lists only the newest of a steady writer's changes.";
@@ -40,7 +41,7 @@ pub(crate) struct HistoryArgs {
     #[arg(short, long, requires = "deleted")]
     verbose: bool,
     /// Go on with each new change
-    #[arg(short, long, conflicts_with = "backup")]
+    #[arg(short, long, conflicts_with_all = ["backup", "snapshot"])]
     follow: bool,
     /// Also list the writes of Kubernetes' controllers, as -o json does
     #[arg(long)]
@@ -58,8 +59,8 @@ pub(crate) struct DiffArgs {
     #[command(flatten)]
     keys: ManyKeys,
     /// The earlier moment
-    #[arg(long, value_name = "WHEN", value_parser = when::parse)]
-    from: When,
+    #[arg(long, value_name = "WHEN", value_parser = when::parse, required_unless_present = "snapshot")]
+    from: Option<When>,
     /// The later moment
     #[arg(long, value_name = "WHEN", value_parser = when::parse, default_value = "now")]
     to: When,
@@ -149,22 +150,41 @@ pub(crate) fn history(args: &HistoryArgs) -> Result<(), CommandError> {
         if follows {
             return follow::follow(inquiry, now.revision, day).await;
         }
-        if is_text && !args.deleted { inquiry.print_ending(&listed, now.revision).await } else { Ok(()) }
+        if is_text && !args.deleted {
+            inquiry.print_ending(&listed, now.revision).await?;
+        }
+        if is_text && inquiry.snapshot_end.is_some() { print(snapshot::UNDO_ADVICE) } else { Ok(()) }
     })
 }
 
 pub(crate) fn diff(args: &DiffArgs) -> Result<(), CommandError> {
-    let question = HistoryRequest { moments: vec![args.from, args.to], ..args.listing.question(&args.keys)? };
+    let now = When::AgoMs(0);
+    let earlier = args.from.unwrap_or(now);
+    let question = HistoryRequest {
+        moments: vec![earlier, args.to],
+        needs_present: args.to == now,
+        ..args.listing.question(&args.keys)?
+    };
     question.run(async |inquiry| {
-        let (from, resolved) = inquiry.resolve("from", args.from).await?;
+        let earlier = inquiry.joined.map_or(earlier, |joined| When::Revision(joined.revision));
+        let (from, mut resolved) = inquiry.resolve("from", earlier).await?;
         let (to, _) = inquiry.resolve("to", args.to).await?;
         inquiry.check_known(&resolved).await?;
-        let heading = format!("as of {}; compared with {}", when::moment(from), when::moment(to));
+        let mut opening = format!("as of {}", when::moment(from));
+        if let Some(joined) = inquiry.joined {
+            // The server's history takes no part, so its gaps hide nothing.
+            resolved.gaps.clear();
+            opening = joined.heading();
+        }
+        let heading = format!("{opening}; compared with {}", when::moment(to));
         inquiry.print_heading(heading, &resolved, from.revision.min(to.revision))?;
         let mut differences = inquiry.client.differences(&inquiry.selection.keys, from.revision, to.revision).await?;
         while let Some(change) = differences.next().await? {
             let story = inquiry.story(change).filter(|story| story.verb != "changed" || story.has_news());
             story.iter().try_for_each(|story| inquiry.print_story(story, &mut None))?;
+        }
+        if inquiry.joined.is_some() {
+            return Ok(());
         }
         inquiry.warn_of_later_gaps(&resolved, from.revision.min(to.revision)).await
     })
@@ -279,6 +299,9 @@ impl HistoryRun<'_> {
         let Some((last, command)) = self.suggest_undo(now).await? else { return Ok(()) };
         if listed.first.is_none_or(|first| first > last.moment.revision) {
             return Ok(());
+        }
+        if last.lacks_old_value {
+            return print(format_args!("revision {} has no undo: {NOT_KEPT}", last.moment.revision));
         }
         let effect = match last.kind {
             LastChangeKind::Creation => ", which deletes the key",

@@ -8,8 +8,11 @@ pub(super) mod forget;
 pub(super) mod listing;
 mod patch;
 pub(super) mod show;
+mod snapshot;
 pub(super) mod undo;
 mod undo_request;
+
+use std::path::Path;
 
 use objects::{FieldChange, escaped_line};
 use rpc_wire::status;
@@ -23,6 +26,7 @@ use crate::client::{self, Client};
 use crate::console;
 use crate::error::CommandError;
 use arguments::{KeyChoice, ServerFlags};
+use snapshot::JoinedSnapshot;
 
 /// What the user has asked of a command.
 struct HistoryRequest<'a> {
@@ -38,6 +42,8 @@ struct HistoryRequest<'a> {
     moments: Vec<When>,
     /// The command writes keys.
     is_undo: bool,
+    /// It sets a moment of a snapshot against the server's present. Other commands read a snapshot without a server.
+    needs_present: bool,
     view: ChangeView,
 }
 
@@ -79,6 +85,9 @@ struct HistoryRun<'a> {
     selection: KeySelection,
     /// Some changes before this revision are neither in the backup nor in the server.
     hole_end: Option<i64>,
+    /// The end of the snapshot, if the client reads nothing else.
+    snapshot_end: Option<pb::Moment>,
+    joined: Option<JoinedSnapshot>,
 }
 
 impl<'a> HistoryRequest<'a> {
@@ -95,6 +104,7 @@ impl<'a> HistoryRequest<'a> {
             until: None,
             moments: Vec::new(),
             is_undo: false,
+            needs_present: false,
             view: ChangeView::PLAIN,
         }
     }
@@ -102,7 +112,10 @@ impl<'a> HistoryRequest<'a> {
     /// Connects, finds the keys, and runs `work`, which prints as it goes.
     fn run(&self, work: impl AsyncFnOnce(HistoryRun<'_>) -> Result<(), CommandError>) -> Result<(), CommandError> {
         client::runtime()?.block_on(async {
-            let mut client = Client::connect(&self.server.connection).await?;
+            let (mut client, snapshot_end) = match self.snapshot() {
+                Some(file) if !self.needs_present => self.open_snapshot(file)?,
+                _ => (Client::connect(&self.server.connection).await?, None),
+            };
             let clusters = match &self.server.etcd_prefix {
                 Some(prefix) => vec![KubeRegistry::new(prefix)],
                 None => self.keys.clusters(&client).await.map_err(|error| self.explain(&client, error))?,
@@ -110,15 +123,21 @@ impl<'a> HistoryRequest<'a> {
             let registry = self.registry_among(&clusters).map_err(|several| several.to_string())?;
 
             let mut hole_end = None;
-            if let Some(flags) = self.backup {
-                let joined = past::join(flags, self.need(&registry), client.calls).await?;
-                client.calls = joined.client;
-                hole_end = joined.hole_end;
+            let mut joined = None;
+            if let Some(file) = self.snapshot().filter(|_| self.needs_present) {
+                let (with_snapshot, snapshot) = snapshot::join(file, self.need(&registry), client).await?;
+                client = with_snapshot;
+                joined = Some(snapshot);
+            } else if let Some(flags) = self.backup.filter(|_| self.reads_backup()) {
+                let past = past::join(flags, self.need(&registry), client.calls).await?;
+                client.calls = past.client;
+                hole_end = past.hole_end;
             }
 
             let done = async {
                 let selection = self.confine(self.select(&client, registry).await?.among(clusters))?;
-                work(HistoryRun { question: self, client: &mut client, selection, hole_end }).await
+                work(HistoryRun { question: self, client: &mut client, selection, hole_end, snapshot_end, joined })
+                    .await
             };
             let outcome = done.await.and(console::flush());
             outcome.map_err(|error| self.explain(&client, error))
@@ -210,8 +229,13 @@ impl<'a> HistoryRequest<'a> {
         }
     }
 
+    fn snapshot(&self) -> Option<&'a Path> {
+        self.backup?.snapshot.as_deref()
+    }
+
+    /// True also for a snapshot.
     fn reads_backup(&self) -> bool {
-        self.backup.is_some_and(|flags| flags.backup.is_some())
+        self.backup.is_some_and(|flags| flags.backup.is_some() || flags.snapshot.is_some())
     }
 
     /// The typed flags that a suggested command must repeat. Without them it would go to another server, or lack the
@@ -252,7 +276,12 @@ impl HistoryRun<'_> {
 
     async fn ask_for(&self, when: When, at_least_floor: bool) -> Result<pb::ResolveResponse, Status> {
         let keys = Some(self.selection.keys.clone());
-        self.client.resolve(pb::ResolveRequest { when: Some(when), at_least_floor, keys }).await
+        let resolved = self.client.resolve(pb::ResolveRequest { when: Some(when), at_least_floor, keys }).await?;
+        let Some(end) = self.snapshot_end else { return Ok(resolved) };
+
+        // The store that holds a snapshot has one further revision, which is dated with the present time.
+        let asked = resolved.asked.map(|asked| if asked.revision > end.revision { end } else { asked });
+        Ok(pb::ResolveResponse { asked, now: Some(end), ..resolved })
     }
 
     /// The note for a `--since` that lies before the kept history.
@@ -279,7 +308,7 @@ impl HistoryRun<'_> {
     async fn explain_moment(&self, what: &str, when: When, refusal: Status) -> CommandError {
         if status::oldest_retained_in(&refusal).is_some() {
             let has_backup = self.question.reads_backup();
-            let advice = if has_backup { "" } else { "; --backup URL reads earlier moments from a backup" };
+            let advice = if has_backup { "" } else { "; --backup URL or --snapshot FILE reads earlier moments" };
             return format!("{what} is too early: {}{advice}", ClientError::from(refusal)).into();
         }
         if let When::Revision(asked) = when

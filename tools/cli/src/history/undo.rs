@@ -7,12 +7,13 @@ use clap::{ArgGroup, Args};
 use objects::escaped_line;
 use tools_history_client::when::{self, When};
 use tools_history_client::{
-    ClientError, LastChangeKind, LeasedKeys, Relapse, SuggestedRetry, UndoCheck, UndoKind, UndoPlan, UndoScope,
+    ClientError, LastChangeKind, LeasedKeys, Relapse, RevisionSet, SuggestedRetry, UndoCheck, UndoKind, UndoPlan,
+    UndoScope,
 };
 
 use super::arguments::{KEY_CHOICES, KeyChoice, ManyKeys, ServerFlags, after_help};
 use super::undo_request::{SEVERAL_KEYS, UndoRequest, Undoable};
-use super::{ChangeView, HistoryRequest, HistoryRun, patch};
+use super::{ChangeView, HistoryRequest, HistoryRun, patch, snapshot};
 use crate::arguments::{Format, WithSources, formats, unambiguous_moment};
 use crate::backup::past::PastFlags;
 use crate::console::{self, confirm, counted, print, print_row, summarize};
@@ -23,7 +24,7 @@ use crate::progress::ProgressLine;
 const HELP: &str = "`undo FIRST..LAST [KEY...]` reverses the changes that `history` lists for these revisions, both included. Commas join ranges.
 `undo KEY` selects the last edit, creation or deletion of one key or object. A second undo of an edit reverses the first.
 --deleted --since WHEN selects the last deletion of each key since then, without owned objects and finished Jobs.
---to WHEN restores the values of one moment instead.
+--to WHEN restores the values of one moment instead. So does --snapshot FILE, by default of the file's end.
 
 Only the fields of an edit go back. A Kubernetes object returns as it was before its deletion began.
 A namespace or a CRD returns with its objects, and an owner with its dependents. Without revisions, KEY and --prefix restore no other key.
@@ -37,6 +38,7 @@ The exit code is 0 if no selected change is left. A key whose change a later wri
 It is 1 if nothing is selected, or if a selected key is withheld, lost or not held. Each such key is named.";
 
 const STOPPED: &str = "a running deletion was stopped, so objects may still vanish, and pods may not start";
+const NONE_LEFT: &str = "none of these changes is left";
 const FURTHER: &str = "to undo the keys that may belong with these:";
 const SPARED: &str = "note: a spared key keeps its later value; `undo FIRST..LAST KEY --force` overwrites it";
 const ADMISSION: &str = "note: these writes bypass admission control; -o patch prints kubectl commands instead";
@@ -105,7 +107,11 @@ pub(crate) struct UndoArgs {
 
 pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
     let UndoArgs { deleted: only_deletions, verbose, show_secrets, .. } = *args;
-    let has_moment = args.to.or(args.since).is_some();
+    let has_snapshot = args.backup.snapshot.is_some();
+    if has_snapshot && (args.since.is_some() || args.keys.first_word().parse::<RevisionSet>().is_ok()) {
+        return Err(CommandError::Usage(snapshot::ONLY_MOMENTS.to_owned()));
+    }
+    let has_moment = has_snapshot || args.to.or(args.since).is_some();
     let mut chosen = args.keys.clone();
     let revisions = if has_moment || args.deleted { None } else { chosen.take_revisions()? };
     if revisions.is_none() && !args.more.is_empty() {
@@ -116,6 +122,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         until: args.until,
         moments: Vec::from_iter(args.to),
         is_undo: true,
+        needs_present: true,
         view: ChangeView { only_deletions, verbose, show_secrets, ..ChangeView::PLAIN },
         ..HistoryRequest::new(KeyChoice { more: &args.more, ..chosen.choice()? }, &args.server, Some(&args.backup))
     };
@@ -126,9 +133,10 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
 
     question.run(async |mut inquiry| {
         let writes_living = args.changed || args.delete_new;
-        let mut request = match (&revisions, args.to) {
-            (Some(revisions), _) => inquiry.choose_revisions(revisions, args.keys.first_word()).await?,
-            (None, Some(to)) => inquiry.choose_moment(to, writes_living).await?,
+        let mut request = match (inquiry.joined, &revisions, args.to) {
+            (Some(joined), ..) => inquiry.choose_snapshot(joined, writes_living).await?,
+            (None, Some(revisions), _) => inquiry.choose_revisions(revisions, args.keys.first_word()).await?,
+            (None, None, Some(to)) => inquiry.choose_moment(to, writes_living).await?,
             _ if has_moment => inquiry.choose_deletions().await?,
             _ => {
                 inquiry.choose_last_change(Undoable { only_deletion: args.deleted, creation: args.delete_new }).await?
@@ -167,7 +175,10 @@ async fn carry_out(
     let scope = &request.scope;
     let mut failures = shortfalls(inquiry, scope, &plan);
     if plan.key_count() == 0 {
-        let is_back = failures.is_empty() && plan.is_complete();
+        // What is left out of a namespace is the work of Kubernetes, but a prefix may select nothing else.
+        let lacks_nothing = plan.left_out.is_empty() || scope.selection.has_all_dependents();
+        let has_snapshot_state = inquiry.joined.is_some() && plan.spared_changed == 0 && lacks_nothing;
+        let is_back = failures.is_empty() && (plan.is_complete() || has_snapshot_state);
         // The error has the first key of each kind, with its reason.
         let has_further_keys = plan.lost.len() > 1 || plan.withheld_keys().count() > 1;
         if args.output == Format::Text && (is_back || has_further_keys || plan.spared_keys().next().is_some()) {
@@ -175,7 +186,8 @@ async fn carry_out(
         }
         print_commands(inquiry, FURTHER, &plan.further);
         if is_back {
-            note("nothing to write: none of these changes is left");
+            let why = if has_snapshot_state { "the store has these keys of the snapshot" } else { NONE_LEFT };
+            note(format_args!("nothing to write: {why}"));
             return Ok(());
         }
         let reasons = why_nothing(inquiry, scope, &plan).await?;
@@ -186,7 +198,7 @@ async fn carry_out(
     if args.output == Format::Patch {
         request.heading.iter().skip(1).for_each(note);
         failures.extend(patch::print_commands(inquiry, &plan).await?);
-        plan.further.iter().for_each(|undo| note(undo.command_line_with(&inquiry.question.repeated_flags())));
+        plan.further.iter().for_each(|undo| note(inquiry.command_line(undo)));
     } else {
         print(format_args!("{}\n{}", plan.counts(), request.heading.join("\n")))?;
         print_plan(inquiry, &plan).await?;
@@ -289,9 +301,8 @@ fn print_commands(inquiry: &HistoryRun<'_>, opening: &str, commands: &[Suggested
     }
 
     summarize(opening.to_owned());
-    let flags = inquiry.question.repeated_flags();
     for command in commands {
-        summarize(format!("  {}", command.command_line_with(&flags)));
+        summarize(format!("  {}", inquiry.command_line(command)));
     }
 }
 
@@ -376,7 +387,7 @@ async fn why_nothing(
     scope: &UndoScope,
     plan: &UndoPlan,
 ) -> Result<Vec<String>, CommandError> {
-    let may_be_missed = scope.kind == UndoKind::Moment && plan.lost.is_empty();
+    let may_be_missed = scope.kind == UndoKind::Moment && plan.lost.is_empty() && inquiry.joined.is_none();
     let missed = if may_be_missed { scope.before_deletion(inquiry.client).await? } else { None };
     let missed =
         missed.map(|whole| format!("{} did not exist then, but --to {whole} brings it back", scope.selection.label()));

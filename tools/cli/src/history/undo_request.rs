@@ -291,7 +291,7 @@ impl HistoryRun<'_> {
 
     /// The last change of the one chosen key with the command that undoes it, if there are both.
     pub(super) async fn suggest_undo(&self, now: i64) -> Result<Option<(LastChange, String)>, CommandError> {
-        if !self.selection.is_one_key() {
+        if !self.selection.is_one_key() || self.question.snapshot().is_some() {
             return Ok(None);
         }
 

@@ -1,4 +1,6 @@
-//! Tells Kubernetes' events and master leases from other keys with a lease. A cluster loses nothing without them.
+//! Knows the clusters of a file, and tells their events and master leases from other keys with a lease.
+//!
+//! A cluster loses nothing without those.
 
 use std::collections::BTreeSet;
 
@@ -19,6 +21,12 @@ pub(super) struct ClusterPrefixes(BTreeSet<Vec<u8>>);
 impl ClusterPrefixes {
     pub(super) fn learn(&mut self, key: &[u8]) {
         self.0.extend(key.strip_suffix(SYSTEM_NAMESPACE).map(<[u8]>::to_vec));
+    }
+
+    /// True for a key below one of the prefixes, or below the standard one.
+    pub(super) fn contain(&self, key: &[u8]) -> bool {
+        let mut prefixes = self.0.iter().map(Vec::as_slice).chain([STANDARD_PREFIX]);
+        prefixes.any(|prefix| key.strip_prefix(prefix).is_some_and(|rest| rest.starts_with(b"/")))
     }
 
     /// The name of the folder is not enough: `/app/events/2027/1` may be another program's.

@@ -3,15 +3,13 @@
 //! It reads all keys into a temporary file before it prints the first. So a slow reader cannot hold the reading up until a
 //! compaction passes it, and a failure prints nothing.
 
-use std::path::PathBuf;
-
 use clap::Args;
 use tools_history_client::when::{self, When};
 
 use super::output::KeyPrinter;
 use super::range::WireRange;
 use super::spool::KeySpool;
-use super::{KeyFlags, file, live_keys, past_keys};
+use super::{KeyFlags, exceptions, file, live_keys, past_keys};
 use crate::backup::past::{self, PastFlags};
 use crate::client;
 use crate::console::counted;
@@ -28,9 +26,9 @@ pub(crate) struct DumpArgs {
     /// Read at this time or revision [default: the newest]
     #[arg(long, visible_alias = "rev", value_name = "WHEN", value_parser = when::parse)]
     at: Option<When>,
-    /// Read from this snapshot of Sternpost or etcd
-    #[arg(long, value_name = "FILE", conflicts_with = "backup")]
-    snapshot: Option<PathBuf>,
+    /// Leave out a Kubernetes TYPE or TYPE/NAME, a key, or a prefix that ends with a slash; repeatable
+    #[arg(long, value_name = "KEY")]
+    except: Vec<String>,
     #[command(flatten)]
     common: KeyFlags,
     #[command(flatten)]
@@ -45,6 +43,9 @@ pub(super) struct KeysAt {
 
 pub(crate) fn run(args: &DumpArgs) -> Result<(), CommandError> {
     let KeysAt { mut keys, revision } = read(args)?;
+    if !args.except.is_empty() {
+        keys = exceptions::without(keys, &args.except)?;
+    }
 
     let mut printer = KeyPrinter::new();
     let count = keys.count;
@@ -66,8 +67,11 @@ fn read(args: &DumpArgs) -> Result<KeysAt, CommandError> {
     let runtime = client::runtime()?;
     let _context = runtime.enter();
 
-    let (restored, end, at) = match (&args.snapshot, &args.past.backup) {
-        (Some(file), _) => past::of_snapshot(file, &args.prefix, at).map(|(restored, end)| (restored, end, at))?,
+    let (restored, end, at) = match (&args.past.snapshot, &args.past.backup) {
+        (Some(file), _) => {
+            let (restored, end) = past::of_snapshot(file, |key| key.starts_with(args.prefix.as_bytes()), at)?;
+            (restored, end.revision, at)
+        }
         (None, Some(url)) => past::of_backup(url, &args.past, &args.prefix, at)?,
         (None, None) => {
             return client::run(&args.common.connection, async |client| live_keys::read(client, &range, at).await);

@@ -28,7 +28,7 @@ use super::output::KeyPrinter;
 use super::pages::PAGE_BYTES_MAX;
 use super::put::revision_is;
 use super::spool::KeySpool;
-use super::{KeyFlags, file};
+use super::{KeyFlags, file, misplaced};
 use crate::client::{self, Client};
 use crate::console::{confirm, counted, print, summarize};
 use crate::error::{CommandError, note};
@@ -46,6 +46,7 @@ const MOVABLE_ENCRYPTION: [&[u8]; 2] = [b"aescbc:", b"secretbox:"];
 const HELP: &str = "Checks the whole file and the user's rights, and prints each key that it creates or overwrites.
 If a key has another value, it asks at a terminal, and otherwise writes nothing. It deletes no key.
 A key that has or had a lease needs --leased or --skip-leased; Kubernetes' events and master leases are left out unasked.
+It refuses a Kubernetes object under a key that contradicts its namespace or name.
 For a Kubernetes cluster, it raises the revision above that of the dump.
 A large file takes several transactions. After a failure, the same command writes the rest.";
 
@@ -108,9 +109,14 @@ enum LoadError {
     OneSlash { old: String, new: String },
     #[error(
         "the value of {0} is encrypted for its key, so no apiserver could read it under another; keep the prefix, or \
-         remove such keys from the file and copy their objects with kubectl"
+         leave such keys out with `dump --except` and copy their objects with kubectl"
     )]
     Encrypted(String),
+    #[error(
+        "{key} would hold {object}, and an apiserver would take it for the original; copy objects to another \
+         namespace or name with kubectl, or leave this one out with `dump --except`"
+    )]
+    Misplaced { key: String, object: String },
     #[error(
         "its Kubernetes cluster was at revision {seen}, and would miss changes at the store's revision {current}: \
          {cause}; or give --no-bump, and restart the cluster's controllers and kubelets"
@@ -168,11 +174,11 @@ struct WantedKeys {
 impl WantedKeys {
     /// The keys under their new prefix.
     fn all(&mut self) -> io::Result<impl Iterator<Item = io::Result<KeyValue>>> {
-        let moved = |stored: KeyValue| {
-            let rest = stored.key.get(self.old_prefix.len()..).expect("each key has the old prefix");
-            KeyValue { key: [self.new_prefix.as_bytes(), rest].concat().into(), ..stored }
+        let renamed = |stored: KeyValue| KeyValue {
+            key: moved(&stored.key, &self.old_prefix, &self.new_prefix).into(),
+            ..stored
         };
-        Ok(self.given.keys()?.map(move |stored| stored.map(moved)))
+        Ok(self.given.keys()?.map(move |stored| stored.map(renamed)))
     }
 
     /// The keys of `changes`, which has them in the same order, with their values.
@@ -255,6 +261,14 @@ fn read_file(args: &LoadArgs) -> Result<WantedKeys, LoadError> {
         has_cluster |= key.ends_with(SYSTEM_NAMESPACE);
         clusters.learn(&key);
     }
+    // This needs all clusters of the file.
+    for stored in given.keys()? {
+        let stored = stored?;
+        let key = moved(&stored.key, &old_prefix, &new_prefix);
+        if let Some(object) = misplaced::object(&stored, &key, &clusters) {
+            return Err(LoadError::Misplaced { key: escaped_line(key), object });
+        }
+    }
 
     if facts.is_partial {
         note("the file has only a part of its range: etcdctl ran with --limit");
@@ -271,6 +285,10 @@ fn read_file(args: &LoadArgs) -> Result<WantedKeys, LoadError> {
         clusters,
         revision: facts.revision,
     })
+}
+
+fn moved(key: &[u8], old_prefix: &str, new_prefix: &str) -> Vec<u8> {
+    [new_prefix.as_bytes(), key.get(old_prefix.len()..).expect("each key has the old prefix")].concat()
 }
 
 fn is_encrypted_for_key(value: &[u8]) -> bool {

@@ -5,6 +5,9 @@
 //! `undo --to`, `show --at` and `diff` download the last full snapshot before their moment, and the incremental backups
 //! up to that moment. `history` and `--since` also download all later ones. `history` without `--since` begins at the
 //! newest timeline's oldest full snapshot after its last hole.
+//!
+//! A snapshot takes the place of a backup. If it is of another life of the store, its revisions mean nothing to the
+//! server. Then one state of it stands as revision 1, at which every store is empty.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,15 +19,18 @@ use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
 use prost::Message;
 use rpc_wire::codec::EtcdCodec;
 use rpc_wire::pb::etcdserverpb::{TxnRequest, TxnResponse};
+use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::{UNDO_HEADER, status};
 use tonic::body::Body;
 use tonic::server::Grpc;
 use tonic::{Request, Response, Status};
 use tower::service_fn;
 
+use super::ApiClient;
 use super::when::When;
-use super::{ApiClient, ChangeReader};
 use crate::pb;
+
+const RANGE: &str = "/sternpost.v1.History/Range";
 
 type Changes = BoxStream<'static, Result<pb::Change, Status>>;
 
@@ -33,6 +39,8 @@ pub struct Splice {
     past: ApiClient,
     /// The backup's last revision, and its time.
     end: pb::Moment,
+    /// The only revision of `past` that is read, if that has another numbering than the server.
+    foreign: Option<i64>,
     live: ApiClient,
     /// The revision that was last reported as the present. A store that was restored may be below the backup's end.
     now: AtomicI64,
@@ -41,8 +49,47 @@ pub struct Splice {
 }
 
 impl Splice {
+    /// The moment at which a joined client has a foreign state.
+    pub const FOREIGN: pb::Moment = pb::Moment { revision: 1, time_ms: 0 };
+
     pub fn client(past: ApiClient, end: pb::Moment, live: ApiClient, begun_ms: u64) -> ApiClient {
-        let splice = Arc::new(Splice { past, end, live, now: AtomicI64::new(0), begun_ms });
+        Splice { past, end, foreign: None, live, now: AtomicI64::new(0), begun_ms }.into_client()
+    }
+
+    /// Puts the keys that `past` has at a revision before the server's history. The server must be above `FOREIGN`.
+    pub fn with_foreign_state(past: ApiClient, revision: i64, live: ApiClient, begun_ms: u64) -> ApiClient {
+        let end = Splice::FOREIGN;
+        Splice { past, end, foreign: Some(revision), live, now: AtomicI64::new(0), begun_ms }.into_client()
+    }
+
+    /// False if one of these keys shows that the server has not been where `past` is at `end`.
+    pub async fn continues(
+        past: &ApiClient,
+        end: i64,
+        live: &ApiClient,
+        keys: pb::Keys,
+        is_in_past: impl Fn(&[u8]) -> bool,
+    ) -> Result<bool, Status> {
+        let at = |revision| pb::RangeRequest { keys: Some(keys.clone()), revision, ..Default::default() };
+        let old = RangeSide::of(changes(past, RANGE, at(end)).await?).await?;
+        let mut sides = [old, RangeSide::of(changes(live, RANGE, at(0)).await?).await?];
+
+        let mut continues = true;
+        while let Some(pb::Change { key, before, after, .. }) = next_difference(&mut sides).await? {
+            let Some(living) = after.filter(|living| living.create_revision <= end && is_in_past(&key)) else {
+                continue;
+            };
+            let old = before.unwrap_or_default();
+            let is_same_version = old.mod_revision == living.mod_revision && old.value == living.value;
+            continues &=
+                old.create_revision == living.create_revision && (living.mod_revision > end || is_same_version);
+        }
+        Ok(continues)
+    }
+
+    fn into_client(self) -> ApiClient {
+        let end = self.end;
+        let splice = Arc::new(self);
         let client = ApiClient::new(service_fn(move |call| {
             let splice = Arc::clone(&splice);
             async move { Ok::<_, Infallible>(splice.answer(call).await) }
@@ -69,6 +116,17 @@ impl Splice {
         if self.is_live(revision) { &self.live } else { &self.past }
     }
 
+    /// The keys at one revision.
+    async fn state(&self, request: pb::RangeRequest) -> Result<Changes, Status> {
+        let Some(revision) = self.foreign.filter(|_| !self.is_live(request.revision)) else {
+            return changes(self.source(request.revision), RANGE, request).await;
+        };
+        let first = Splice::FOREIGN.revision;
+        let renumbered = move |kv| KeyValue { create_revision: first, mod_revision: first, version: 1, ..kv };
+        let found = changes(&self.past, RANGE, pb::RangeRequest { revision, ..request }).await?;
+        Ok(found.map_ok(move |change| pb::Change { after: change.after.map(renumbered), ..change }).boxed())
+    }
+
     async fn write(self: Arc<Self>, txn: Request<TxnRequest>) -> Result<TxnResponse, Status> {
         let to = txn.metadata().get(UNDO_HEADER).and_then(|to| to.to_str().ok()?.parse().ok());
         self.live.undo(txn.into_inner(), to.unwrap_or_default()).await
@@ -88,7 +146,10 @@ impl Splice {
             When::TimeMs(time_ms) | When::AgoMs(time_ms) => time_ms > self.end.time_ms || time_ms >= now.time_ms,
         };
         let in_backup = if is_later { When::Revision(self.end.revision) } else { when };
-        let past = self.past.resolve(pb::ResolveRequest { when: Some(in_backup), ..request.clone() }).await?;
+        let past = match self.foreign {
+            Some(_) => pb::ResolveResponse { asked: Some(self.end), floor: Some(self.end), ..Default::default() },
+            None => self.past.resolve(pb::ResolveRequest { when: Some(in_backup), ..request.clone() }).await?,
+        };
         let asked = match request.when {
             None | Some(When::AgoMs(0)) => Some(now),
             _ if is_later => self.live.resolve(pb::ResolveRequest { when: Some(when), ..request }).await?.asked,
@@ -99,13 +160,12 @@ impl Splice {
     }
 
     async fn range(self: Arc<Self>, request: pb::RangeRequest) -> Result<Changes, Status> {
-        const PATH: &str = "/sternpost.v1.History/Range";
-        let found = changes(self.source(request.revision), PATH, request.clone()).await?;
+        let found = self.state(request.clone()).await?;
         if !(request.with_deleted && self.is_live(request.revision)) {
             return Ok(found);
         }
         // A key that only the backup knows counts as deleted.
-        let earlier = changes(&self.past, PATH, pb::RangeRequest { revision: 0, keys_only: true, ..request }).await?;
+        let earlier = changes(&self.past, RANGE, pb::RangeRequest { revision: 0, keys_only: true, ..request }).await?;
         let mut known: BTreeMap<_, _> = BTreeMap::new();
         for change in
             earlier.map_ok(|change| pb::Change { after: None, ..change }).chain(found).try_collect::<Vec<_>>().await?
@@ -120,9 +180,13 @@ impl Splice {
         let end = self.end.revision;
         let mut parts = Vec::new();
         let reaches_present = self.is_live(request.upto);
-        if request.from <= end {
+        if request.from <= end && self.foreign.is_none() {
             let upto = if reaches_present { end } else { request.upto };
             parts.push(changes(&self.past, PATH, pb::VersionsRequest { upto, ..request.clone() }).await?);
+        } else if request.from <= end && !request.deletions_only {
+            let pb::VersionsRequest { keys, keys_only, .. } = request.clone();
+            let state = self.state(pb::RangeRequest { keys, keys_only, revision: end, ..Default::default() }).await?;
+            parts.push(state.map_ok(|created| pb::Change { moment: Some(Splice::FOREIGN), ..created }).boxed());
         }
         if reaches_present {
             // From the server's oldest retained revision, whatever that is.
@@ -141,12 +205,18 @@ impl Splice {
     }
 
     async fn differences(self: Arc<Self>, request: pb::DifferencesRequest) -> Result<Changes, Status> {
-        if self.is_live(request.from) == self.is_live(request.to) {
+        let has_one_source = self.is_live(request.from) == self.is_live(request.to);
+        if has_one_source && (self.foreign.is_none() || self.is_live(request.to)) {
             return changes(self.source(request.to), "/sternpost.v1.History/Differences", request).await;
         }
-        let keys = request.keys.unwrap_or_default();
-        let old = self.source(request.from).range(keys.clone(), request.from).await?;
-        let new = self.source(request.to).range(keys, request.to).await?;
+        let at = |revision| pb::RangeRequest {
+            keys: request.keys.clone(),
+            revision,
+            marks_not_kept: true,
+            ..Default::default()
+        };
+        let old = self.state(at(request.from)).await?;
+        let new = self.state(at(request.to)).await?;
         let sides = [RangeSide::of(old).await?, RangeSide::of(new).await?];
         let next =
             async |mut sides: [RangeSide; 2]| Ok(next_difference(&mut sides).await?.map(|change| (change, sides)));
@@ -157,17 +227,17 @@ impl Splice {
 /// The keys at one revision, as a stream whose next key can be peeked.
 struct RangeSide {
     next: Option<pb::Change>,
-    rest: ChangeReader,
+    rest: Changes,
 }
 
 impl RangeSide {
-    async fn of(mut rest: ChangeReader) -> Result<RangeSide, Status> {
-        Ok(RangeSide { next: rest.next().await?, rest })
+    async fn of(mut rest: Changes) -> Result<RangeSide, Status> {
+        Ok(RangeSide { next: rest.try_next().await?, rest })
     }
 
     async fn take(&mut self, key: &[u8]) -> Result<pb::Change, Status> {
         let Some(found) = self.next.take_if(|next| next.key == key) else { return Ok(pb::Change::default()) };
-        self.next = self.rest.next().await?;
+        self.next = self.rest.try_next().await?;
         Ok(found)
     }
 }

@@ -201,6 +201,17 @@ impl KeySelection {
         Ok(false)
     }
 
+    /// True if any of the keys exists at a revision.
+    pub async fn exists_at(&self, client: &ApiClient, revision: i64) -> Result<bool, ClientError> {
+        let mut living = client.living(self.keys.clone(), revision).await?;
+        while let Some(found) = living.next().await? {
+            if self.has(&found.key) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// True for the empty prefix.
     pub fn is_whole_store(&self) -> bool {
         self.keys == with_prefix(Bytes::new())

@@ -111,6 +111,24 @@ impl KeyDeletion {
         Ok(all)
     }
 
+    /// The keys that existed at `to` and are gone. They count as deleted right after it, at an unknown time.
+    pub(super) async fn vanished(
+        client: &ApiClient,
+        selection: &KeySelection,
+        to: i64,
+        now: i64,
+    ) -> Result<Vec<KeyDeletion>, ClientError> {
+        let mut all = Vec::new();
+        let moment = Some(pb::Moment { revision: to + 1, time_ms: 0 });
+        let mut differences = client.differences_past_corruption(&selection.keys, to, now).await?;
+        while let Some(change) = differences.next().await? {
+            if change.after.is_none() && selection.has(&change.key) {
+                all.extend(KeyDeletion::of(selection, detached(&change.key), &pb::Change { moment, ..change }));
+            }
+        }
+        Ok(all)
+    }
+
     /// The deletions that began after `since`, and have not ended.
     pub(super) async fn running(
         client: &ApiClient,

@@ -164,6 +164,10 @@ impl<'a> DependentSearch<'a> {
         Ok(())
     }
 
+    fn has_moment_from_backup(&self) -> bool {
+        self.scope.kind == UndoKind::Moment && self.client.backup_end.is_some_and(|end| self.scope.to <= end)
+    }
+
     /// Names the opaque objects that went soon after a possible owner, each with its own undo.
     fn warn_of_unreadable(&mut self) {
         let UndoScope { selection, kind, changes, except, .. } = &self.scope;
@@ -186,11 +190,12 @@ impl<'a> DependentSearch<'a> {
                 without_value += 1;
             } else {
                 self.plan.warnings.push((other.key.clone(), MAY_BELONG.to_owned()));
-                self.plan.further.extend(SuggestedRetry::of_key(
-                    selection,
-                    &other.key,
-                    RevisionSet::span(other.began, other.began),
-                ));
+                let undo = if self.has_moment_from_backup() {
+                    SuggestedRetry::to_moment(selection, &other.key, self.scope.to, String::new())
+                } else {
+                    SuggestedRetry::of_key(selection, &other.key, RevisionSet::span(other.began, other.began))
+                };
+                self.plan.further.extend(undo);
             }
         }
         if without_value > 0 {
@@ -311,6 +316,12 @@ impl<'a> DependentSearch<'a> {
             ended => self.later = ended?,
         }
         self.later.extend(KeyDeletion::running(self.client, &narrow, since, *now).await?);
+        // The server's history need not reach back to a backup or a snapshot, so it may lack some deletions.
+        if self.has_moment_from_backup() {
+            let known = HashSet::<Bytes>::from_iter(self.later.iter().map(|deletion| deletion.key.clone()));
+            let vanished = KeyDeletion::vanished(self.client, &wide, self.scope.to, *now).await?;
+            self.later.extend(vanished.into_iter().filter(|it| !(it.is_opaque() && known.contains(&it.key))));
+        }
 
         for (nth, deletion) in self.later.iter().enumerate() {
             let Some(facts) = &deletion.facts else { continue };

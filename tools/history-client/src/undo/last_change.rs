@@ -15,6 +15,8 @@ pub struct LastChange {
     pub moment: pb::Moment,
     /// As in `changed by kubectl-set`.
     pub headline: String,
+    /// The value that it has replaced or deleted is not kept.
+    pub lacks_old_value: bool,
     /// The later puts of a plain key that repeated its value, newest first. They are undone with it.
     repeats: Vec<i64>,
     key: Bytes,
@@ -74,6 +76,7 @@ impl LastChange {
                 kind: kind.unwrap_or(LastChangeKind::Unknown),
                 moment: moment.unwrap_or_default(),
                 headline: story.headline(),
+                lacks_old_value: story.change.before_is_not_kept,
                 repeats: Vec::new(),
                 key: key.clone(),
                 created: after.as_ref().map_or(0, |living| living.create_revision),

@@ -33,6 +33,8 @@ pub struct SuggestedRetry {
     /// Each behind a space. They name the cluster.
     flags: String,
     revisions: Option<RevisionSet>,
+    /// The revision whose values it writes.
+    pub to: Option<i64>,
 }
 
 /// The keys of an undo. The texts have no control characters.
@@ -225,7 +227,12 @@ impl SuggestedUndo {
 impl SuggestedRetry {
     fn undo(selection: &KeySelection, key: &[u8], target: UndoTarget, flags: String) -> SuggestedRetry {
         let flags = flags + &selection.cluster_flag(selection.cluster_of(key));
-        SuggestedRetry { command: "undo", target, flags, revisions: None }
+        SuggestedRetry { command: "undo", target, flags, revisions: None, to: None }
+    }
+
+    /// Gives one key the value that it had at a revision.
+    pub(super) fn to_moment(selection: &KeySelection, key: &[u8], to: i64, flags: String) -> Option<SuggestedRetry> {
+        Some(SuggestedRetry { to: Some(to), ..SuggestedRetry::undo(selection, key, UndoTarget::key(key)?, flags) })
     }
 
     pub(super) fn of_key(selection: &KeySelection, key: &[u8], revisions: RevisionSet) -> Option<SuggestedRetry> {
@@ -236,7 +243,7 @@ impl SuggestedRetry {
     /// For a folder outside the cluster.
     pub(super) fn of_folder(folder: &[u8], revisions: RevisionSet) -> Option<SuggestedRetry> {
         let target = UndoTarget::Prefix(plain(folder)?);
-        Some(SuggestedRetry { command: "undo", target, flags: String::new(), revisions: Some(revisions) })
+        Some(SuggestedRetry { command: "undo", target, flags: String::new(), revisions: Some(revisions), to: None })
     }
 
     /// Undoes the deletion that followed the action up to a revision, with the object's contents or dependents.
@@ -244,8 +251,7 @@ impl SuggestedRetry {
         let key = &action.key;
         if action.facts.is_opaque && !selection.is_container(key) {
             // Where its next deletion began is unknown, so the command names the version.
-            let flags = format!(" --to {} --until {until}", action.as_of);
-            return Some(SuggestedRetry::undo(selection, key, UndoTarget::key(key)?, flags));
+            return SuggestedRetry::to_moment(selection, key, action.as_of, format!(" --until {until}"));
         }
 
         let target = UndoTarget::object(&selection.registry, key, None).or_else(|| UndoTarget::key(key))?;
@@ -284,14 +290,18 @@ impl SuggestedRetry {
         let flag = if action.deletes() { "--delete-new" } else { "--changed" };
         let is_unchecked = action.facts.is_opaque && !selection.registry.folder(&action.key).is_empty();
         let force = if is_unchecked { " --force" } else { "" };
-        let flags = format!(" --to {} --until {until} {flag}{force}", action.as_of);
-        Some(SuggestedRetry::undo(selection, &action.key, UndoTarget::key(&action.key)?, flags))
+        SuggestedRetry::to_moment(selection, &action.key, action.as_of, format!(" --until {until} {flag}{force}"))
     }
 
     /// The command with further flags, each behind a space.
     pub fn command_line_with(&self, flags: &str) -> String {
         let revisions = self.revisions.as_ref().map(|set| format!(" {set}")).unwrap_or_default();
-        format!("sternpost {}{}", self.command, self.target.arguments(&revisions, &format!("{}{flags}", self.flags)))
+        let to = self.to.map(|to| format!(" --to {to}")).unwrap_or_default();
+        format!(
+            "sternpost {}{}",
+            self.command,
+            self.target.arguments(&revisions, &format!("{to}{}{flags}", self.flags))
+        )
     }
 }
 
