@@ -255,6 +255,11 @@ impl Retention {
         self.rules.iter_mut().for_each(|rules| rules.is_provisional = is_provisional);
     }
 
+    /// True if the rule applies to some kept history, and every member could read the result.
+    pub(crate) fn rule_needs_feature(&self) -> bool {
+        self.compacted_history().is_some() && self.version_rule().is_some_and(|rule| !rule.is_provisional)
+    }
+
     /// The rule that applies to the next compaction.
     pub(crate) fn next_rule(&self) -> Option<Arc<dyn VersionRule>> {
         self.rules.as_ref().map(|rules| Arc::clone(&rules.given))

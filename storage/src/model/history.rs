@@ -16,7 +16,7 @@ pub const COMPACTOR_KEY: &[u8] = b"compact_rev_key";
 pub(crate) const GAPS_MAX: usize = 256;
 
 /// The keys of which a server's rule has dropped a foreign value, each with the revision that ended the last one.
-pub(crate) type DroppedKeys = KeyCover<64>;
+pub(crate) type DroppedKeys = KeyCover<1024>;
 
 /// Which compacted versions a keyspace keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]

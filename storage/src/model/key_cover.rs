@@ -16,7 +16,7 @@ use crate::model::request::{Key, KeyRange};
 use crate::model::types::Revision;
 
 /// Of a longer key, only a prefix is kept.
-const STEM_BYTES_MAX: usize = 512;
+const STEM_BYTES_MAX: usize = 256;
 
 /// At most `MAX` keys and prefixes. No prefix covers another entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -48,7 +48,7 @@ use std::time::Duration;
 use compaction::space::Remedy;
 
 use crate::db::file::pacer::Pacer;
-use crate::db::{Features, Garbage, LargeValues};
+use crate::db::{Feature, Features, Garbage, LargeValues};
 use crate::engine::maintain::compression::Backlog;
 use crate::engine::maintain::defragmentation::DefragmentationRun;
 use crate::engine::maintain::next_task::{DueWork, IdleWork, Next};
@@ -240,7 +240,7 @@ impl Maintenance<'_> {
             defragmentation: self.defragmentation.is_running(),
             scrub: !self.shared.requests.scrubs.is_empty(),
             policy: head.retention.policy_waits() || head.retention.rows_are_due(),
-            settings: head.compression_asked.is_some() || head.features_asked != Features::NONE,
+            settings: head.compression_asked.is_some() || due_features(head) != Features::NONE,
             measurement: head.disk.waits().measurements_done < head.disk.waits().measurements_asked,
             sweep: if head.retention.sweep_is_due() { Some(head.retention.droppable()) } else { None },
             oldest_retained: head.retention_is_due(self.shared.clock.monotonic()),
@@ -407,9 +407,15 @@ fn sweep(shared: &Shared, droppable: Revision, within: &RangeInclusive<usize>, r
     Ok(())
 }
 
+/// The features that were asked for, and the one that another member's compaction needs here.
+fn due_features(head: &Published) -> Features {
+    let lacks_rule = !head.sources.db.has_feature(Feature::VersionRule) && head.retention.rule_needs_feature();
+    head.features_asked.union(Features::NONE.with(Feature::VersionRule, lacks_rule))
+}
+
 /// Stores the features for which a command waits. Errors: `NoSpace`, `Io`, `Corrupt`.
 fn announce_features(shared: &Shared) -> Result<(), Error> {
-    let asked = shared.published().features_asked;
+    let asked = due_features(&shared.published());
     if asked == Features::NONE {
         return Ok(());
     }
@@ -418,7 +424,7 @@ fn announce_features(shared: &Shared) -> Result<(), Error> {
     db.announce(asked)?;
     publish(shared, |head| {
         // Another feature may have been asked for meanwhile.
-        if head.features_asked == asked {
+        if head.features_asked.union(asked) == asked {
             head.features_asked = Features::NONE;
         }
     })

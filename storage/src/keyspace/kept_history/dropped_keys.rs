@@ -37,9 +37,12 @@ impl HistoryView {
             found.keys.add_all(&kept.dropped);
             found.keys.expire(self.oldest_retained());
             let behind = found.upto.max(in_view.cursor).max(self.oldest_retained());
-            self.each_ended_put(behind, in_view.drops_upto, permit, &mut |put| {
-                if is_missed(rule, &put.key, &put.value) && rule.fate(&put.key, &put.value, false) == Fate::Dropped {
-                    found.keys.add(&put.key, put.by.main);
+            self.each_change(behind, in_view.drops_upto, permit, &mut |key, at| {
+                if let Some(ended) = self.stored_value(key, at.before())?
+                    && is_missed(rule, key, &ended)
+                    && rule.fate(key, &ended, false) == Fate::Dropped
+                {
+                    found.keys.add(key, at.main);
                 }
                 Ok(())
             })?;

@@ -4,6 +4,8 @@
 //! member, it must be told each value that has to go. So only then the compaction reads its changes first, and logs a
 //! `Forget` for those keys.
 
+use bytes::Bytes;
+
 use crate::db::Feature;
 use crate::keyspace::Keyspace;
 use crate::keyspace::handles::ServerHandle;
@@ -22,7 +24,7 @@ use crate::mvcc::apply::command::Command;
 #[derive(Debug, Default)]
 pub struct CompactionPrelude {
     forgets: Vec<(KeyRange, Revision)>,
-    /// True if an older member runs, and the rule keeps nothing at all below this compaction.
+    /// True if an older member runs, and no change below this compaction concerns a value that the rule knows or keeps.
     keeps_nothing: bool,
 }
 
@@ -84,6 +86,7 @@ impl ServerHandle<'_> {
         let head = shared.published();
         let compacted = head.compacted;
         let keeps_history = head.retention.kept().is_some();
+        let is_first = head.retention.version_rule().is_none();
         let rule = head.retention.next_rule().filter(|_| compacted < upto && upto <= head.revision);
         drop(head);
         let Some(rule) = rule else { return Ok(CompactionPrelude::default()) };
@@ -97,19 +100,24 @@ impl ServerHandle<'_> {
 
         let mut plaintext = KeyCover::<GAPS_MAX>::default();
         let view = self.uneven_history();
-        let mut keeps_nothing = view.oldest_retained() >= compacted;
-        view.each_ended_put(compacted, upto, permit, &mut |put| {
-            let is_encrypted_later = view.stored_value(&put.key, put.by)?.is_some_and(|next| rule.is_encrypted(&next));
-            let fate = rule.fate(&put.key, &put.value, is_encrypted_later);
-            keeps_nothing &= fate == Fate::Dropped;
-            if fate == Fate::KeptWithoutValue {
-                plaintext.add(&put.key, put.by.main);
+        let mut has_history = view.oldest_retained() < compacted;
+        // The older release has kept some Secrets that the rule does not.
+        let behind = if is_first { view.oldest_retained() } else { compacted };
+        view.each_change(behind, upto, permit, &mut |key, at| {
+            let [ended, next] = [view.stored_value(key, at.before())?, view.stored_value(key, at)?];
+            let is_wanted = |value: &Bytes| !rule.is_foreign(value) || rule.fate(key, value, false) != Fate::Dropped;
+            has_history |= ended.iter().chain(&next).any(is_wanted);
+
+            let is_encrypted_later = next.is_some_and(|next| rule.is_encrypted(&next));
+            let must_go = |value: Bytes| rule.fate(key, &value, is_encrypted_later) == Fate::KeptWithoutValue;
+            if ended.is_some_and(must_go) && at.main > view.oldest_retained_of(key) {
+                plaintext.add(key, at.main);
             }
             Ok(())
         })?;
 
         let mut forgets = Vec::from_iter(plaintext.ranges());
         forgets.sort_by_key(|(_, revision)| *revision);
-        Ok(CompactionPrelude { forgets, keeps_nothing })
+        Ok(CompactionPrelude { forgets, keeps_nothing: !has_history })
     }
 }

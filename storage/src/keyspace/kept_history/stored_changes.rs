@@ -1,4 +1,4 @@
-//! Walks the puts that a span of revisions has replaced or deleted, as they are stored and before any rule.
+//! Walks the changes of a span of revisions, as they are stored and before any rule.
 
 use std::ops::Bound::{Excluded, Included};
 
@@ -13,21 +13,14 @@ use crate::model::types::{Revision, RevisionPair};
 /// The changes between two questions to the permit.
 const STEP_CHANGES: usize = 256;
 
-/// A put that still has its value, and the change that has ended it.
-pub(crate) struct EndedPut {
-    pub(crate) key: Vec<u8>,
-    pub(crate) value: Bytes,
-    pub(crate) by: RevisionPair,
-}
-
 impl HistoryView {
-    /// Visits the puts that ended above `behind` and at or below `upto`. Errors: those of `permit` and `visit`.
-    pub(crate) fn each_ended_put(
+    /// Visits the changes above `behind` and at or below `upto`. Errors: those of `permit` and `visit`.
+    pub(crate) fn each_change(
         &self,
         behind: Revision,
         upto: Revision,
         permit: &dyn ReadPermit,
-        visit: &mut dyn FnMut(EndedPut) -> Result<(), Error>,
+        visit: &mut dyn FnMut(&[u8], RevisionPair) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut last = (behind < upto).then_some(RevisionPair::last_of(behind));
         while let Some(behind) = last {
@@ -35,12 +28,7 @@ impl HistoryView {
             let mut changes = Vec::new();
             let span = (Excluded(behind), Included(RevisionPair::last_of(upto)));
             last = self.changes_in_order(span, false, STEP_CHANGES, &mut |at, key| changes.push((at, key.to_vec())))?;
-
-            for (by, key) in changes {
-                if let Some(value) = self.stored_value(&key, by.before())? {
-                    visit(EndedPut { key, value, by })?;
-                }
-            }
+            changes.iter().try_for_each(|(at, key)| visit(key, *at))?;
         }
         Ok(())
     }
