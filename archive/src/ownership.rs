@@ -214,6 +214,11 @@ impl Ownership {
         self.current.contains(&timeline)
     }
 
+    /// True if a timeline is current, or once was.
+    pub fn was_current(&self, timeline: TimelineId) -> bool {
+        self.succession.contains(&timeline)
+    }
+
     /// True if the store of a timeline may write.
     pub fn admits(&self, timeline: TimelineId) -> bool {
         self.is_current(timeline) && !self.awaits_new_store
@@ -291,12 +296,14 @@ impl Catalog {
         conflict.or(idle_owner.map(OwnerFault::IdleOwner)).or(self.claims.applicant().map(OwnerFault::Applicant))
     }
 
-    /// The highest point that the store of a timeline has reached: in that timeline, or in a descendant that has
-    /// replaced it.
+    /// The highest point that the store of a timeline has reached: in that timeline, or in one that has replaced it.
+    /// A successor that was restored from a snapshot file has no parent.
     pub fn end_of_lineage(&self, timeline: TimelineId) -> Option<Point> {
         let ownership = &self.ownership;
         let has_replaced = |owner: &TimelineId| {
-            !ownership.is_current(timeline) && ownership.ancestors(*owner).any(|ancestor| ancestor == timeline)
+            let is_successor = ownership.succession.contains(&timeline)
+                || ownership.ancestors(*owner).any(|ancestor| ancestor == timeline);
+            is_successor && !ownership.is_current(timeline)
         };
         ownership.owners().filter(has_replaced).chain([timeline]).filter_map(|id| self.end_of(id)).max()
     }

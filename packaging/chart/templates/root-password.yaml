@@ -16,7 +16,7 @@ type: Opaque
 {{- fail (printf "the Secret %s is immutable; to change the root password, delete that Secret and upgrade again" $earlier.metadata.name) }}
 {{- end }}
 {{- /* `helm template` draws a new password each time, which must not overwrite the only copy of the first. */}}
-{{- if or (not $given) $earlier.immutable }}
+{{- if or (not (or $given $earlier)) $earlier.immutable }}
 immutable: true
 {{- end }}
 data:

@@ -79,7 +79,7 @@ async fn replace_password(
         if stored.is_none() || !(had_other || access.has_first_password(ROOT)) {
             warn!(
                 "ETCD_ROOT_PASSWORD is not the password of root, which was set otherwise and stays; \
-                 to replace that password, change the variable and restart"
+                 to replace that password, run `etcdctl user passwd root`"
             );
             return Ok(());
         }

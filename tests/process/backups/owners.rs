@@ -187,6 +187,16 @@ async fn a_running_owner_refuses_a_store_that_has_restored_itself() {
     drill.start_again().await;
     check_has(&drill.run("backup now").unwrap_err(), "uploads nothing");
     assert_eq!((destination.restored(&[]).await, destination.timeline_count()), (contents, 1));
+
+    // The owner has stopped, so no running store has a backup.
+    check_has(&destination.run("check", &[]).unwrap_err(), "serves without a backup");
+
+    // This hand-over is for the next store that starts.
+    destination.run("hand-over", &["--new-store"]).unwrap();
+    for _ in 0..2 {
+        check_has(&drill.run("backup now").unwrap_err(), "uploads nothing");
+    }
+    assert_eq!(destination.timeline_count(), 1);
 }
 
 #[tokio::test]

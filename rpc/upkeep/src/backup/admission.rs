@@ -5,10 +5,11 @@
 //! question, and refuses it. This wait delays the first upload after a start. A new leader of a running cluster does not
 //! ask, and neither does the new store of a hand-over.
 //!
-//! A store that is denied asks too, without waiting. Until the owner answers, `backup list` and `backup check` fail.
+//! A store that is denied asks too, without waiting, and again and again, because the owner may stop. Until the owner
+//! answers, `backup list` and `backup check` fail.
 
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use archive::{
     Admission, ArchiveError, Catalog, Claim, Resumption, StoreOrigin, TimelineKey, TimelineObjects, TimelineParent,
@@ -27,6 +28,22 @@ use crate::backup::work::BackupWork;
 pub(super) const REFUSAL_WAIT: Duration = POLL_INTERVAL.saturating_mul(3);
 /// Each listing is followed by a question, a claim or the end. Only another store's claims cause more than three.
 const LISTINGS_MAX: usize = 6;
+
+/// Each answer stays in the bucket, so the pause between two questions of a denied store doubles up to this.
+const QUESTION_PAUSE_MAX: Duration = Duration::from_hours(1);
+
+/// The time that this process has spent without the prefix.
+#[derive(Clone, Copy)]
+pub(super) struct Denial {
+    began: Instant,
+    asked: Instant,
+}
+
+impl Denial {
+    fn is_question_due(self) -> bool {
+        self.asked.elapsed() >= (self.asked - self.began).clamp(REFUSAL_WAIT, QUESTION_PAUSE_MAX)
+    }
+}
 
 /// The outcome for this store.
 pub(super) enum Verdict {
@@ -82,6 +99,10 @@ impl AdmissionAttempt<'_> {
             let is_free = (catalog.is_empty() && catalog.claims.is_empty()) || catalog.ownership.awaits_new_store();
             let own = work.shared.read(|state| state.timeline.clone());
             match (catalog.admission(assessment.origin), own) {
+                // That hand-over is for the next store that starts. This one may be a drill that somebody forgot.
+                _ if catalog.ownership.awaits_new_store() && work.denial.lock().is_some() => {
+                    return self.deny(&assessment).map(Verdict::Denied);
+                }
                 (Admission::Resume, Some(timeline)) if may_resume || asked.is_some() => {
                     let Assessment { catalog, stored, current, .. } = assessment;
                     return Ok(Verdict::Writes(AdmittedTimeline { timeline, catalog, stored, current }.into()));
@@ -214,8 +235,20 @@ impl AdmissionAttempt<'_> {
     /// Returns the message for the operator. The store gets a timeline, so that a hand-over can name it.
     fn deny(&self, assessment: &Assessment) -> Result<String, ArchiveError> {
         let catalog = &assessment.catalog;
+        let denial = *self.work.denial.lock();
+        let now = Instant::now();
         let timeline = match assessment.origin {
-            StoreOrigin::Writes(timeline) => timeline,
+            StoreOrigin::Writes(timeline) => {
+                // An operator has decided about a former owner. An open question needs no second one.
+                let is_settled = catalog.ownership.was_current(timeline)
+                    || catalog.ownership.awaits_new_store()
+                    || catalog.claims.applicant().is_some();
+                if !is_settled && denial.is_none_or(Denial::is_question_due) {
+                    self.claim(catalog, Claim::Ask { timeline, resumes: None })?;
+                    *self.work.denial.lock() = denial.map(|denial| Denial { asked: now, ..denial });
+                }
+                timeline
+            }
             _ => {
                 let candidate = self.candidate(assessment)?;
                 let timeline = candidate.id;
@@ -224,6 +257,7 @@ impl AdmissionAttempt<'_> {
                 timeline
             }
         };
+        self.work.denial.lock().get_or_insert(Denial { began: now, asked: now });
         Ok(self.work.settings.conflict_for(catalog, timeline).unwrap_or_default())
     }
 

@@ -93,6 +93,7 @@ impl RunningBackup {
             dir: dir.to_owned(),
             timeline_record,
             saved: Mutex::new(saved),
+            denial: Mutex::default(),
             candidate: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),

@@ -54,7 +54,10 @@ impl WriterStart {
         let verdict = self.admission.as_ref()?.outcome()?;
         self.admission = None;
         let writer = verdict.and_then(|verdict| match verdict {
-            Verdict::Writes(admitted) => Ok(self.resume(*admitted)?),
+            Verdict::Writes(admitted) => {
+                *work.denial.lock() = None;
+                Ok(self.resume(*admitted)?)
+            }
             Verdict::Denied(why) => {
                 self.pin = None;
                 work.shared.set_conflict(Some(&why));

@@ -44,6 +44,8 @@ struct Listing {
     catalog: Catalog,
     /// The highest point that this store has uploaded.
     end: Option<Point>,
+    /// The ends of the owners that have this store's cluster id.
+    namesakes: Vec<Option<Point>>,
 }
 
 impl<'a> StartCheck<'a> {
@@ -90,9 +92,14 @@ impl<'a> StartCheck<'a> {
         }
 
         let own = self.record.as_ref().and_then(TimelineRecord::written_timeline);
+        let cluster = self.node.keyspace().status().cluster;
+        let mut listing = self.within(FIRST_START_TIMEOUT, move |bucket| Listing::of(bucket, own, Some(cluster))).await;
         // A restore has chosen its revision. Any other directory may be from before the store's first backup.
-        let cluster = (!self.is_restored()).then(|| self.node.keyspace().status().cluster);
-        let listing = self.within(FIRST_START_TIMEOUT, move |bucket| Listing::of(bucket, own, cluster)).await;
+        if let Ok(listing) = &mut listing
+            && !self.is_restored()
+        {
+            listing.end = listing.namesakes.iter().copied().fold(listing.end, Option::max);
+        }
         match &listing {
             Ok(listing) => self.check_admission(listing).await?,
             Err(error) => warn!(%error, "cannot tell who owns the backup; this store uploads nothing into another's"),
@@ -118,7 +125,7 @@ impl<'a> StartCheck<'a> {
             self.settings.owner_text(&listing.catalog),
             self.settings.hand_over_command(None)
         );
-        if self.do_members_know_store(&refusal).await {
+        if self.do_members_know_store(listing, &refusal).await {
             return Ok(());
         }
 
@@ -136,9 +143,10 @@ impl<'a> StartCheck<'a> {
     }
 
     /// Waits until other members say so, or until a quorum has turned out to be as new to the prefix as this member.
-    async fn do_members_know_store(&self, refusal: &str) -> bool {
-        // The members of a restored cluster are all new, so none waits for the others.
-        let waits = !self.is_restored() && self.node.table().members.len() > 1;
+    async fn do_members_know_store(&self, listing: &Listing, refusal: &str) -> bool {
+        // The members of a restored cluster are all new, so none waits, unless the owner may be that very cluster.
+        let may_be_late = !self.is_restored() || !listing.namesakes.is_empty();
+        let waits = may_be_late && self.node.table().members.len() > 1;
         if waits {
             warn!("this member does not start unless another one knows the backup: {refusal}");
         }
@@ -269,18 +277,18 @@ impl<'a> StartCheck<'a> {
 }
 
 impl Listing {
-    /// The store's uploads are those of the lineage of `timeline`, and of an owner with the id `cluster`. Blocks.
+    /// The store's uploads are those of the lineage of `timeline`. Blocks.
     fn of(bucket: &Bucket, timeline: Option<TimelineId>, cluster: Option<u64>) -> Result<Listing, ArchiveError> {
         let catalog = bucket.outline()?.without_empty_objects();
-        let mut end = timeline.and_then(|timeline| catalog.end_of_lineage(timeline));
+        let end = timeline.and_then(|timeline| catalog.end_of_lineage(timeline));
 
-        if let Some(cluster) = cluster {
-            for owner in catalog.ownership.owners() {
-                if bucket.origin_of(owner)?.is_some_and(|(writer, _)| writer == format!("{cluster:x}")) {
-                    end = end.max(catalog.end_of(owner));
-                }
-            }
-        }
-        Ok(Listing { catalog, end })
+        // Credentials that may not read objects must not hide what the listing has shown.
+        let is_namesake = |owner: &TimelineId| {
+            let is_writer =
+                |id| matches!(bucket.origin_of(*owner), Ok(Some((writer, _))) if writer == format!("{id:x}"));
+            cluster.is_some_and(is_writer)
+        };
+        let namesakes = catalog.ownership.owners().filter(is_namesake).map(|owner| catalog.end_of(owner)).collect();
+        Ok(Listing { catalog, end, namesakes })
     }
 }

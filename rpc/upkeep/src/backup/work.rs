@@ -12,6 +12,8 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
+use super::admission::Denial;
+
 /// The longest time between two polls of the keyspace and of the requests for uploads.
 pub(super) const TICK: Duration = Duration::from_millis(100);
 
@@ -29,6 +31,8 @@ pub(super) struct BackupWork {
     pub(super) saved: Mutex<Option<TimelineId>>,
     /// The timeline with which this leader has asked for the prefix, until the store uses it.
     pub(super) candidate: Mutex<Option<TimelineKey>>,
+    /// When this process was first denied the prefix, and when it last asked for it since.
+    pub(super) denial: Mutex<Option<Denial>>,
     /// The server is stopping, so a writer continues even if it no longer leads.
     pub(super) is_stopping: AtomicBool,
     pub(super) has_ended: AtomicBool,

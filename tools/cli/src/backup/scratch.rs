@@ -43,7 +43,7 @@ fn check_data_fits(beside: &Path, temp_dir: &Path, plan: &RestorePlan) -> Result
     let (needed, remedy) = if device(beside) == device(temp_dir) {
         (plan.bytes.saturating_add(plan.full_bytes), "put the temporary files on another with --temp-dir")
     } else {
-        (plan.bytes, "restore elsewhere and copy the directory")
+        (plan.full_bytes, "restore elsewhere and copy the directory")
     };
 
     match RealFs.volume(beside) {

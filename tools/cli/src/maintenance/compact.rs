@@ -96,7 +96,8 @@ fn precedes_defrag(store: &StatusResponse, space: Option<&OverviewSpace>) -> boo
 /// True if the store has kept history, or if its apiserver's next compaction would keep some.
 async fn endangers_history(client: &Client) -> bool {
     let Ok(Some(overview)) = client.overview(OverviewRequest::default()).await else { return false };
-    let Some(space) = overview.space.filter(|space| space.history_retention_ms > 0) else { return false };
+    let may_lose = |space: &OverviewSpace| space.history_retention_ms > 0 && !space.always_keeps_history;
+    let Some(space) = overview.space.filter(may_lose) else { return false };
     space.has_apiserver || oldest_retained(client).await.is_none_or(|oldest| oldest.max(1) < overview.compacted)
 }
 

@@ -34,13 +34,13 @@ pub(crate) fn is_force_spent(dir: &Path) -> Result<bool, StartError> {
     let path = MarkerFile(Entry::Forced).path(dir);
     let Some(text) = MarkerFile(Entry::Forced).read(dir)?.filter(|text| text != BEGUN) else { return Ok(false) };
     match text.lines().last().and_then(|line| serde_json::from_str::<FileId>(line).ok()) {
-        Some(id) if !id.is_of(&path) => {
+        Some(id) if id.is_of(&path) => {}
+        // Releases up to 0.9.0 wrote no id.
+        None if !was_created_after_its_last_write(&path) => append_id(&path),
+        Some(_) | None => {
             warn!("--force-new-cluster acts again, because the directory was copied since its last use");
             return Ok(false);
         }
-        Some(_) => {}
-        // Releases up to 0.9.0 wrote no id.
-        None => append_id(&path),
     }
 
     warn!(
@@ -48,6 +48,13 @@ pub(crate) fn is_force_spent(dir: &Path) -> Result<bool, StartError> {
         path.display()
     );
     Ok(true)
+}
+
+/// True for a copy that has kept the times of its files.
+fn was_created_after_its_last_write(path: &Path) -> bool {
+    let lead = || path.metadata().ok().and_then(|file| file.created().ok()?.duration_since(file.modified().ok()?).ok());
+    // Some file systems round the time of a write.
+    lead().is_some_and(|lead| lead.as_secs() >= 2)
 }
 
 /// Refuses if other members answer that are a quorum together with this one.
