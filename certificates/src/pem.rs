@@ -68,6 +68,11 @@ impl<'a> PemBlocks<'a> {
         found.map(|(_, bytes)| bytes.clone().into()).collect()
     }
 
+    /// The first RSA public key in the form of PKCS#1.
+    pub fn rsa_public_key(&self) -> Option<Vec<u8>> {
+        self.blocks.iter().find(|(label, _)| *label == b"RSA PUBLIC KEY").map(|(_, bytes)| bytes.clone())
+    }
+
     /// The first private key, in the format that its content has. Unknown content counts as PKCS#8, and fails at its use.
     pub fn private_key(&self) -> Option<PrivateKeyDer<'static>> {
         let (_, bytes) = self.blocks.iter().find(|(label, _)| label.ends_with(b"PRIVATE KEY"))?;

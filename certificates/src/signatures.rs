@@ -1,7 +1,5 @@
 //! The signature algorithms accepted on certificates and revocation lists.
 
-use std::sync::LazyLock;
-
 use aws_lc_rs::digest::{Digest, SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use aws_lc_rs::signature::{RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, UnparsedPublicKey};
 use der::Encode;
@@ -14,17 +12,8 @@ use crate::keys::PublicKey;
 
 pub(crate) type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
-/// The library also knows ML-DSA, which etcd refuses.
-const KEY_KINDS: [AlgorithmIdentifier; 5] =
-    [alg_id::ECDSA_P256, alg_id::ECDSA_P384, alg_id::ECDSA_P521, alg_id::ED25519, alg_id::RSA_ENCRYPTION];
-
 /// Every accepted algorithm.
-pub(crate) static ALGORITHMS: LazyLock<Vec<Algorithm>> =
-    LazyLock::new(|| webpki::ALL_VERIFICATION_ALGS.iter().copied().filter(has_accepted_key).collect());
-
-pub(crate) fn has_accepted_key(algorithm: &Algorithm) -> bool {
-    KEY_KINDS.contains(&algorithm.public_key_alg_id())
-}
+pub(crate) static ALGORITHMS: &[Algorithm] = webpki::ALL_VERIFICATION_ALGS;
 
 /// True if the key made the signature of a revocation list. SHA-1 counts here: a list admits nobody.
 pub(crate) fn is_list_signed_by(list: &SignedObject<'_>, key: &PublicKey<'_>) -> bool {

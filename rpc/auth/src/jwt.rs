@@ -157,9 +157,10 @@ fn key_pair(
 }
 
 fn public_key(pem: &[u8]) -> Option<Vec<u8>> {
-    match PemBlocks::parse(pem).certificates().first() {
+    let blocks = PemBlocks::parse(pem);
+    match blocks.certificates().first() {
         Some(certificate) => key_bits(&webpki::EndEntityCert::try_from(certificate).ok()?.subject_public_key_info()),
-        None => key_bits(&SubjectPublicKeyInfoDer::from_pem_slice(pem).ok()?),
+        None => blocks.rsa_public_key().or_else(|| key_bits(&SubjectPublicKeyInfoDer::from_pem_slice(pem).ok()?)),
     }
 }
 

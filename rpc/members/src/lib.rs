@@ -57,7 +57,7 @@ pub mod stored_row;
 pub mod transport;
 
 pub use marker_file::MarkerFile;
-pub use protocol::{KeysHash, Login, MemberCondition};
+pub use protocol::{KeysHash, Login, MemberCertificate, MemberCondition, MemberProfile};
 pub use running::admission::MemberAdmission;
 pub use running::growth::{Growth, Inheritance};
 pub use running::node::Node;

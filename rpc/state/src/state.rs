@@ -1,6 +1,7 @@
 //! What the parts of one server share. It outlives a single node that becomes a member.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
 use compaction::Progress;
 use rpc_net::memory::Memory;
@@ -24,6 +25,8 @@ pub struct ServerState {
     /// Failed requests, and the corruption that they have found.
     pub errors: RequestErrors,
     pub metrics: Arc<Metrics>,
+    /// The flags in which all members must agree, with their values.
+    pub shared_flags: OnceLock<BTreeMap<String, String>>,
 }
 
 impl ServerState {
@@ -35,6 +38,7 @@ impl ServerState {
             traffic: Traffic::default(),
             errors: RequestErrors::default(),
             metrics,
+            shared_flags: OnceLock::new(),
         }
     }
 

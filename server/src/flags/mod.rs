@@ -13,6 +13,7 @@ mod adoption;
 mod backup;
 #[cfg(test)]
 mod backup_tests;
+mod canonical;
 mod check_migration;
 mod environment;
 mod file;
@@ -57,7 +58,8 @@ pub(crate) fn arguments() -> Result<Vec<String>, Stop> {
 }
 
 /// Reads the settings of this process from its command line and its environment.
-pub(crate) fn from_process(arguments: &[String]) -> Result<Settings, Stop> {
+/// `learn_format` gets the format of the log, also if the flags are refused.
+pub(crate) fn from_process(arguments: &[String], learn_format: fn(LogFormat)) -> Result<Settings, Stop> {
     if let Some((_, rest)) = arguments.split_first().filter(|(first, _)| *first == "manual") {
         return Err(manual::run(rest));
     }
@@ -67,7 +69,10 @@ pub(crate) fn from_process(arguments: &[String]) -> Result<Settings, Stop> {
     if let Some((_, rest)) = arguments.split_first().filter(|(first, _)| *first == tools_cli::check_migration::NAME) {
         return Err(check_migration::run(rest, variables));
     }
-    parse(arguments, &variables, rpc_net::edge::connections_max, &rpc_net::memory::default_options)
+    let Survey { settings, obstacles, .. } =
+        survey(arguments, &variables, rpc_net::edge::connections_max, &rpc_net::memory::default_options)?;
+    learn_format(settings.logging.format);
+    obstacles.into_stop().map_or(Ok(settings), Err)
 }
 
 /// Reads settings from a command line without the program's name, and from variables. `own` gives the storage defaults for a data
@@ -141,6 +146,7 @@ fn survey(
     let connections_max = obstacles.record(connections_max()).unwrap_or_default();
     let (mut settings, member) = settings::build(&matches, connections_max, warnings, own, &mut obstacles);
     settings.without_effect = without_effect;
+    settings.shared_flags = canonical::shared_flags(&given);
     settings.adoption.is_typed = is_adoption_typed;
     settings.root_password = obstacles.record(root_password::read(variables)).flatten();
     check_no_discovery(&given, &settings.data_dir, &mut obstacles);

@@ -4,15 +4,12 @@
 //! etcd ignores them all. Most only get a warning here too. But `--client-cert-auth` beside the file would leave the store
 //! open, so a vital setting stops the start if its value differs from the one in force.
 
-use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Duration;
 
-use text::{duration, number, size};
-
+use super::canonical::{canonical, in_force};
 use super::grammar::{Given, switch};
 use super::obstacles::Obstacles;
-use super::table::{EFFECTIVE, Kind};
+use super::table::EFFECTIVE;
 
 /// A value for a flag, from a source that does not count.
 pub(super) struct Overridden {
@@ -36,41 +33,23 @@ impl Overridden {
 
     fn is_vital_and_differs(&self, given: &Given, data_dir: &Path) -> bool {
         let Some(flag) = EFFECTIVE.iter().find(|flag| flag.name == self.flag && flag.is_vital()) else { return false };
+        // etcd's sample file has every key without a value, and people append their own.
+        if self.value.is_empty() && (!self.source.starts_with("--") || flag.name == "data-dir") {
+            return false;
+        }
         if flag.name == "data-dir" {
             return std::path::absolute(&self.value).ok() != std::path::absolute(data_dir).ok();
         }
-        !is_same(flag.kind, &self.value, given.get(flag.name).map_or(flag.default, String::as_str))
+        canonical(flag.kind, &self.value) != in_force(flag, given)
     }
 }
 
 /// Refuses the vital settings that `given`, the settings in force, contradict.
 pub(super) fn check(all: &[Overridden], given: &Given, data_dir: &Path, file: &str, obstacles: &mut Obstacles) {
-    let is_lost = |setting: &&Overridden| !setting.value.is_empty() && setting.is_vital_and_differs(given, data_dir);
-    for Overridden { source, .. } in all.iter().filter(is_lost) {
+    for Overridden { source, .. } in all.iter().filter(|setting| setting.is_vital_and_differs(given, data_dir)) {
         obstacles.refuse(format_args!(
             "{source} would have no effect, because the configuration file {file} decides otherwise: \
              write the value that you mean there, once, and remove the other"
         ));
-    }
-}
-
-fn is_same(kind: Kind, one: &str, other: &str) -> bool {
-    fn both<T: PartialEq>(texts: [&str; 2], parse: impl Fn(&str) -> Option<T>) -> bool {
-        let [one, other] = texts.map(parse);
-        one.is_some() && one == other
-    }
-
-    let texts = [one, other];
-    match kind {
-        Kind::Switch => both(texts, |text| switch(text).ok()),
-        Kind::Count => both(texts, |text| number::parse::<u64>(text).ok()),
-        Kind::Size | Kind::SignedSize => both(texts, |text| size::parse::<i64>(text).ok()),
-        Kind::Duration => both(texts, |text| duration::parse(text).ok()),
-        Kind::Milliseconds => both(texts, |text| duration::in_units(text, Duration::from_millis(1)).ok()),
-        Kind::Seconds => both(texts, |text| duration::in_units(text, Duration::from_secs(1)).ok()),
-        // The order of a list's items means nothing.
-        Kind::Text | Kind::Choice(_) => {
-            text::flag::items(one).collect::<BTreeSet<_>>() == text::flag::items(other).collect()
-        }
     }
 }

@@ -1,5 +1,6 @@
 //! `Settings`: every option of the server, with its unit, built here and nowhere else.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -98,6 +99,8 @@ pub(crate) struct Settings {
     pub(crate) timing: CallTiming,
     /// The flags that differ from their defaults, for the log.
     pub(crate) summary: String,
+    /// The flags in which all members must agree, with their values.
+    pub(crate) shared_flags: BTreeMap<String, String>,
     /// Flags given that mean nothing here.
     pub(crate) without_effect: Vec<String>,
     /// Warnings about the chosen values, logged at the start.
@@ -169,6 +172,7 @@ pub(super) fn build(
             histograms: text(matches, "metrics") == "extensive",
         },
         summary: summary(matches),
+        shared_flags: BTreeMap::new(),
         without_effect: Vec::new(),
         warnings,
     };

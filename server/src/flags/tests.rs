@@ -450,6 +450,9 @@ fn a_vital_setting_beside_a_file_stops_the_start_unless_it_is_in_force() {
         let name = flag.split('=').next().expect("a name");
         check_refused(&beside(flag), &[], &format!("{name} would have no effect, because the configuration file"));
     }
+    check_refused(&beside("--cors="), &[], "--cors would have no effect");
+    let (_other, bare) = file("name: a\n");
+    check_refused(&format!("--config-file={bare} --history-retention=24h"), &[], "--history-retention would have no");
     check_refused(&beside(""), &[("ETCD_TRUSTED_CA_FILE", "/ca")], "ETCD_TRUSTED_CA_FILE would have no effect");
     check_refused(&beside(""), &[("ETCD_CLIENT_CERT_AUHT", "true")], "is not safe to ignore");
 

@@ -1,8 +1,8 @@
 //! Lists of URLs to listen on and to advertise.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs};
 
-use rpc_net::edge::member_url::MemberUrl;
+use rpc_net::edge::member_url::{MemberUrl, certified_host, resolvable_host};
 use rpc_net::edge::{Address, Endpoint, Serves, host_name};
 
 /// Reads a comma-separated list of URLs to listen on; a repeated one counts once.
@@ -35,7 +35,7 @@ pub(super) fn check_apart(endpoints: &[Endpoint]) -> Result<(), String> {
 /// The host of an advertised URL, without the brackets of an IPv6 address.
 pub(super) fn host(url: &str) -> Option<String> {
     let url = MemberUrl::parse(url)?;
-    let host = host_name(url.address.split('/').next()?);
+    let host = certified_host(host_name(url.address.split('/').next()?));
     (!url.is_unix() && !host.is_empty()).then(|| host.to_owned())
 }
 
@@ -54,6 +54,9 @@ fn advertised_one(url: &str) -> Option<String> {
 fn listen_one(url: &str) -> Result<(Address, bool), String> {
     let (scheme, rest) = url.split_once("://").ok_or("a URL such as http://127.0.0.1:2379 is needed")?;
     let tls = matches!(scheme, "https" | "unixs");
+    if MemberUrl::parse(url).is_some_and(MemberUrl::lacks_brackets) {
+        return Err("an IPv6 address needs brackets, as in http://[::1]:2379".to_owned());
+    }
     match scheme {
         "http" | "https" => Ok((tcp(rest).map(Address::Tcp)?, tls)),
         "unix" | "unixs" if !rest.is_empty() => Ok((Address::Unix(rest.into()), tls)),
@@ -66,6 +69,13 @@ fn listen_one(url: &str) -> Result<(Address, bool), String> {
 fn tcp(authority: &str) -> Result<SocketAddr, String> {
     if authority.contains('/') {
         return Err("a path is not allowed".to_owned());
+    }
+    if let Some((host, port)) = authority.strip_prefix('[').and_then(|rest| rest.split_once("]:"))
+        && let (true, Ok(port)) = (host.contains('%'), port.parse::<u16>())
+    {
+        // The system knows the number of the zone's interface. It asks no name server about such a host.
+        let found = (resolvable_host(host), port).to_socket_addrs().ok().and_then(|mut found| found.next());
+        return found.ok_or_else(|| "its zone is no interface of this machine".to_owned());
     }
     let literal = match authority.strip_prefix("localhost:") {
         Some(port) => format!("127.0.0.1:{port}"),
@@ -91,6 +101,7 @@ mod tests {
         check(" http://0.0.0.0:0 , unix://relative.sock:0", &["http://0.0.0.0:0", "unix://relative.sock:0"]);
         check("http://localhost:1,http://127.0.0.1:1", &["http://127.0.0.1:1"]);
         check("https://[::1]:1,unixs:///run/a.sock", &["https://[::1]:1", "unixs:///run/a.sock"]);
+        check("http://[fe80::1%251]:1", &["http://[fe80::1%1]:1"]);
         check("", &[]);
     }
 
@@ -98,6 +109,8 @@ mod tests {
     fn what_cannot_be_listened_on_is_refused_with_the_url_and_the_reason() {
         for (list, why) in [
             ("https://127.0.0.1", "and a port"),
+            ("http://::1:2379", "needs brackets"),
+            ("http://[fe80::1%25nowhere0]:2379", "no interface"),
             ("unixs://", "the path is missing"),
             ("127.0.0.1:2379", "a URL such as"),
             ("ftp://127.0.0.1:2379", "unknown scheme"),

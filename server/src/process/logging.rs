@@ -17,7 +17,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt, registry};
 
-use super::json_lines::JsonLines;
+use super::json_lines::{self, JsonLines};
 use super::line_queue::{DRAIN_TIMEOUT, LineQueue};
 use crate::flags::{LogFormat, LogSettings};
 
@@ -25,6 +25,7 @@ static STDERR: OnceLock<LineQueue> = OnceLock::new();
 /// The outputs of the log but stderr.
 static OTHERS: OnceLock<Vec<LineQueue>> = OnceLock::new();
 static AUDIT: OnceLock<Arc<Audit>> = OnceLock::new();
+static IS_JSON: AtomicBool = AtomicBool::new(false);
 static LEAVES_STDERR_OUT: AtomicBool = AtomicBool::new(false);
 
 fn stderr() -> &'static LineQueue {
@@ -35,15 +36,25 @@ fn others() -> &'static [LineQueue] {
     OTHERS.get().map_or(&[], Vec::as_slice)
 }
 
-/// Prints a plain line on stderr: why the process does not start, or why it ends.
-pub(crate) fn say(text: &str) {
-    stderr().add(format!("{}\n", escaped_text(text)).as_bytes());
+/// Sets the format of `say`. It is known before the other flags are accepted.
+pub(crate) fn set_format(format: LogFormat) {
+    IS_JSON.store(format == LogFormat::Json, Ordering::Relaxed);
 }
 
-/// Like `say`, and also logs the line if the log does not go to stderr.
+/// Prints on stderr why the process does not start, or why it ends. In JSON, that is a `fatal` line on every output.
+pub(crate) fn say(text: &str) {
+    if IS_JSON.load(Ordering::Relaxed) {
+        let line = escaped_json_text(&json_lines::fatal(text)) + "\n";
+        [stderr()].into_iter().chain(others()).for_each(|queue| queue.add(line.as_bytes()));
+    } else {
+        stderr().add(format!("{}\n", escaped_text(text)).as_bytes());
+    }
+}
+
+/// Like `say`, and also logs a plain line if the log does not go to stderr.
 pub(crate) fn say_and_log(text: &str) {
     say(text);
-    if LEAVES_STDERR_OUT.load(Ordering::Relaxed) {
+    if LEAVES_STDERR_OUT.load(Ordering::Relaxed) && !IS_JSON.load(Ordering::Relaxed) {
         tracing::error!("{text}");
     }
 }
@@ -76,7 +87,7 @@ pub(crate) fn start(settings: &LogSettings) -> Result<(), String> {
     let lines = fmt::layer().with_writer(move || AllOutputs { to_stderr, escape });
     let lines = match settings.format {
         LogFormat::Console => lines.with_ansi(false).with_target(false).boxed(),
-        LogFormat::Json => lines.json().event_format(JsonLines).boxed(),
+        LogFormat::Json => lines.event_format(JsonLines).boxed(),
     };
     // This fails only if the process already has a subscriber, which serves as well.
     let _ = registry().with(lines.with_filter(targets(settings.level))).try_init();

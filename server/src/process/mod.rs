@@ -48,7 +48,7 @@ pub(crate) fn run() -> ExitCode {
     let settings = match flags::arguments().map(tools_cli::help_as_flag) {
         Ok(arguments) => match tools_cli::run(&arguments) {
             Some(code) => return code,
-            None => flags::from_process(&arguments),
+            None => flags::from_process(&arguments, logging::set_format),
         },
         Err(stop) => Err(stop),
     };

@@ -43,6 +43,7 @@ pub(crate) async fn open(
     let settings = settings.clone();
     // Before a member answers the others, which compare their settings with its own.
     settings.backup.iter().for_each(|backup| state.backup.turn_on(backup));
+    state.shared_flags.get_or_init(|| settings.shared_flags.clone());
     let opened = tokio::task::spawn_blocking(move || {
         let row = own_row(&settings);
         let backup = settings.backup.map(BucketBackup);

@@ -131,6 +131,14 @@ async fn members_with_mutual_tls_admit_only_their_own() {
         server.spawn();
         fleet.servers[0].await_nth_line("a member cannot call this one", round).await;
 
+        // Its questions take those connections too.
+        assert_eq!(fleet.servers[2].answers_or_ends().await, None);
+        let mut client = fleet.client(2).await;
+        let lease = eventually(async || client.lease_grant(60, None).await).await.id();
+        eventually(async || client.lease_keep_alive(lease).await.map(drop)).await;
+        let is_whole = |status: &String| !status.contains("is down");
+        eventually(async || fleet.servers[2].run("status").ok().filter(is_whole).ok_or("members are down")).await;
+
         // New files need no restart.
         flag("peer-client-cert-file", &own.cert);
         flag("peer-client-key-file", &own.key);

@@ -299,3 +299,23 @@ async fn a_restart_for_a_copy_runs_the_same_program_and_finds_members_that_have_
     assert_eq!(name, "sternpost\n");
     fleet.check_equal(&[0, 1, 2]).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_founder_with_other_flags_does_not_stop_the_majority() {
+    for is_token_wrong in [false, true] {
+        let mut fleet = Fleet::default();
+        for _ in 0..3 {
+            fleet.prepare("http", &[]).await;
+        }
+        let all = fleet.initial_cluster();
+        fleet.servers.iter_mut().for_each(|server| server.give(&[&all]));
+        let short_list = format!("--initial-cluster={}", all.split_once(',').unwrap().1);
+        fleet.servers[2].give(&[if is_token_wrong { "--initial-cluster-token=other" } else { &short_list }]);
+        fleet.servers[2].spawn();
+        fleet.servers[2].await_line("a member cannot be reached").await;
+
+        fleet.start(&[0, 1]).await;
+        fleet.put(0, "a", "1").await;
+        assert!(fleet.servers[0].log().contains("a founder has another --initial-cluster"));
+    }
+}

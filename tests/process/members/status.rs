@@ -49,3 +49,18 @@ async fn the_status_follows_the_members_also_without_a_majority() {
     assert_eq!(fleet.servers[0].run("member list --consistency s").unwrap().lines().count(), 3);
     fleet.servers[0].client_command("lease grant 60").run().check_refusal("may or may not have been applied");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_names_a_flag_that_differs_but_no_other_spelling() {
+    let mut fleet = Fleet::default();
+    for flags in [["--history-retention=24h", "--max-txn-ops=128"], ["--history-retention=1440m", "--max-txn-ops=99"]] {
+        fleet.prepare("http", &flags).await;
+    }
+    fleet.prepare("http", &["--history-retention=24h"]).await;
+    fleet.start_initial_members().await;
+
+    let is_whole = |status: &String| status.contains(r#""128" at m0, m2; "99" at m1"#);
+    let status = eventually(async || fleet.servers[0].run("status").ok().filter(is_whole).ok_or("not named")).await;
+    assert!(status.contains("--max-txn-ops differs") && status.contains(" LIMIT "), "{status}");
+    assert_eq!(status.matches("differs between members").count(), 1, "{status}");
+}

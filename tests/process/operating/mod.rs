@@ -60,10 +60,36 @@ async fn status_and_alarms_name_the_volume_if_it_allows_less_than_the_quota() {
 #[tokio::test]
 async fn slow_requests_are_logged_without_their_content() {
     let server = Server::start(&["--warning-apply-duration=1ns"]).await;
-    connect(&server.url()).await.put("secret key", "secret value", None).await.unwrap();
+    connect(&server.url()).await.put("/app/jobs/secret key", "secret value", None).await.unwrap();
     let line = server.await_line("KV/Put").await;
     assert!(line.contains("request took too long") && line.contains("from=127.0.0.1:"), "{line}");
+    assert!(line.contains("prefix=/app/jobs/ "), "{line}");
     assert!(!server.log().contains("secret"), "{}", server.log());
+}
+
+#[tokio::test]
+async fn a_request_that_is_too_large_leaves_a_line() {
+    // The larger one is refused before it is received.
+    for bytes in [2000, 1 << 20] {
+        let server = Server::start(&["--max-request-bytes=1024"]).await;
+        connect(&server.url()).await.put("a", vec![0; bytes], None).await.unwrap_err();
+        let line = server.await_line("larger than --max-request-bytes").await;
+        let logged: usize = line.split_once("bytes=").unwrap().1.split(' ').next().unwrap().parse().unwrap();
+        assert!((bytes..bytes + 100).contains(&logged), "{line}");
+    }
+}
+
+#[tokio::test]
+async fn a_failed_start_is_a_fatal_line_in_json() {
+    for flag in ["--initial-cluster-state=existing", "--cert-file=/nowhere"] {
+        let mut server = Server::prepare(&["--log-format=json", flag]);
+        server.spawn();
+        assert!(!server.wait().await.success());
+        let log = server.log();
+        let lines =
+            Vec::from_iter(log.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).expect(line)));
+        assert_eq!(lines.last().unwrap()["level"], "fatal", "{log}");
+    }
 }
 
 #[tokio::test]

@@ -61,9 +61,11 @@ async fn json_lines_with_etcds_fields_are_appended_to_a_file() {
     let log = server.log();
     assert_eq!(std::fs::read_to_string(&file).unwrap(), format!("earlier\n{log}"));
     let last = log.lines().last().unwrap();
-    let time = last.strip_prefix(r#"{"timestamp":""#).and_then(|rest| rest.split('"').next()).unwrap();
-    assert!(last.contains(r#""fields":{"message":"stopped"}"#), "{last}");
-    assert!(last.ends_with(&format!(r#","ts":"{time}","msg":"stopped"}}"#)), "{last}");
+    assert!(last.starts_with(r#"{"level":"info","ts":"20"#) && last.ends_with(r#","msg":"stopped"}"#), "{last}");
+    for line in log.lines() {
+        let fields: std::collections::BTreeMap<String, String> = serde_json::from_str(line).expect(line);
+        assert!(["info", "warn"].contains(&fields["level"].as_str()), "{line}");
+    }
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ pub use self::adoption::{AdoptionState, EntryId, EtcdStanding};
 pub use self::headers::Login;
 pub(super) use self::rejoin::{ChangedCluster, EntryChange, RejoinAnswer, RejoinQuestion, Vacancy};
 pub(super) use self::reports::{BackupAnswer, BackupQuestion, StateAnswer, StateQuestion};
-pub use self::reports::{ClusterReport, MemberCondition, Renewal};
+pub use self::reports::{ClusterReport, MemberCertificate, MemberCondition, MemberProfile, Renewal};
 use rpc_state::traffic::KeyTraffic;
 
 /// The path has the version of the protocol.
@@ -96,6 +96,14 @@ pub enum PeerQuestion {
     RenewWithRevision(Caller, LeaseId),
     /// Like `Applied`. A release that knows this question can apply a bump of the revision.
     MayBump,
+    /// The receiver cannot call the sender, and is to send its questions in the answer, as `PeerAnswer::Question`.
+    CollectQuestions,
+    /// The packet with the answer to the collected question of this number.
+    Reply(u64, Bytes),
+    /// What the receiver's files and flags add to its `Condition`.
+    Profile,
+    /// Whether the receiver waits to found a cluster, and has no data. Any caller may ask.
+    IsFounding,
 }
 
 /// One of the two connections that transport raft's messages to a member.
@@ -142,6 +150,10 @@ pub enum PeerAnswer {
     TrafficAndConflicts(Vec<(f64, KeyTraffic)>),
     Health(ProbeReport, MemberHealth, u64),
     Renewed(Renewal),
+    Question(u64, PeerQuestion),
+    ReplyTaken,
+    Profile(MemberProfile),
+    IsFounding(bool),
 }
 
 /// The answer to a probe.

@@ -1,5 +1,7 @@
 //! What members report to each other: their condition, their state and their backup.
 
+use std::collections::BTreeMap;
+
 use cluster::MemberTable;
 use serde::{Deserialize, Serialize};
 use storage::{Fingerprint, Key, MemberId, Position, Revision};
@@ -24,6 +26,28 @@ pub struct MemberCondition {
     pub has_leader: bool,
     /// Why it is out of service or refuses puts, with the next step.
     pub trouble: Option<String>,
+}
+
+/// What a member says of its files and flags. A member of 0.9.0 does not.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct MemberProfile {
+    /// For each file, the certificate that expires first.
+    pub certificates: Vec<MemberCertificate>,
+    /// What is wrong with its TLS files, apart from an expiry.
+    pub tls_problems: Vec<String>,
+    /// The most data that its quota and its volume allow.
+    pub limit_bytes: u64,
+    /// The flags in which all members must agree, with their values.
+    pub shared_flags: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct MemberCertificate {
+    pub file: String,
+    pub subject: String,
+    /// The end of its validity: for people, and in seconds since 1970.
+    pub not_after: String,
+    pub not_after_seconds: u64,
 }
 
 /// The answer to a renewal.

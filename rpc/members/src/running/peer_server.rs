@@ -10,6 +10,7 @@ use cluster::{ChangeRefusal, Departure, packet};
 use futures_util::{StreamExt, stream};
 use rpc_net::edge::{SameTask, WhenWoken, origin_of};
 use rpc_net::threads::{on_own_thread, until_aligned_tick};
+use storage::Revision;
 use storage::{Error, MemberId};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
@@ -22,7 +23,8 @@ use super::membership::Membership;
 use super::traffic_reports::{answer_with_conflicts, own_traffic};
 use crate::adoption_marker;
 use crate::protocol::{
-    ClusterReport, LARGE_BYTES, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest,
+    ClusterReport, LARGE_BYTES, MemberProfile, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal,
+    PeerRequest,
 };
 use crate::transport::listener::PeerHandler;
 
@@ -40,7 +42,8 @@ impl PeerHandler for Membership {
             return packet(&PeerAnswer::NotNow).into();
         }
 
-        let is_newcomer = greeting.cluster == 0 && matches!(question, PeerQuestion::Members | PeerQuestion::Rejoin(_));
+        let is_newcomer = greeting.cluster == 0
+            && matches!(question, PeerQuestion::Members | PeerQuestion::IsFounding | PeerQuestion::Rejoin(_));
         // Initial members ask for the members before their cluster exists.
         if ![0, self.peers.own.cluster].contains(&greeting.cluster) && !matches!(question, PeerQuestion::Members) {
             self.hear_other_cluster(greeting.clone()).await;
@@ -72,6 +75,16 @@ impl PeerHandler for Membership {
                 Some(refusal) => packet(&PeerAnswer::Refused(refusal)).into(),
                 None => self.peers.messages_for(greeting.from, lane),
             },
+            (None, PeerQuestion::CollectQuestions) => {
+                match self.peers.settings.identity().refusal_of_collector(&greeting) {
+                    Some(refusal) => packet(&PeerAnswer::Refused(refusal)).into(),
+                    None => self.peers.questions_for(greeting.from),
+                }
+            }
+            (None, PeerQuestion::Reply(number, answer)) => {
+                self.peers.take_reply(greeting.from, number, &answer);
+                packet(&PeerAnswer::ReplyTaken).into()
+            }
             (None, PeerQuestion::State) => self.state(greeting.from).await,
             (None, PeerQuestion::StateBytes) => {
                 packet(&PeerAnswer::StateBytes(self.keyspace.status().used_bytes)).into()
@@ -205,6 +218,12 @@ impl Membership {
             PeerQuestion::Applied | PeerQuestion::MayBump => Some(PeerAnswer::Applied(keyspace.status().applied)),
             PeerQuestion::Backup(question) => Some(PeerAnswer::Backup(self.answer_about_backup(question).await)),
             PeerQuestion::Condition => Some(PeerAnswer::Condition(self.condition())),
+            PeerQuestion::Profile => Some(PeerAnswer::Profile(MemberProfile::of(keyspace, &self.server))),
+            PeerQuestion::IsFounding => {
+                let view = self.view();
+                let never_served = view.standing.leader.is_none() && view.table.edition == 0;
+                Some(PeerAnswer::IsFounding(never_served && keyspace.revision() <= Revision::FIRST))
+            }
             PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),
             PeerQuestion::Leave(id) => self.grant_leave(id).await.then_some(PeerAnswer::LeaveGranted),
             PeerQuestion::Terms => Some(PeerAnswer::Terms(TermEnds::of(self.handle.store()))),

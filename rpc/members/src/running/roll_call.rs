@@ -1,15 +1,18 @@
 //! Asks every member for its condition, for the web UI. It needs no leader.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use rpc_net::edge::CertificateExpiry;
+use rpc_state::state::ServerState;
 use storage::{Keyspace, MemberId};
 use tokio::time::timeout;
 
 use super::health::{VOLUME_SHORT, disk_trouble};
 use super::membership::Membership;
 use super::node::Node;
-use crate::protocol::{MemberCondition, PeerAnswer, PeerQuestion};
+use crate::protocol::{MemberCertificate, MemberCondition, MemberProfile, PeerAnswer, PeerQuestion};
 use rpc_state::metrics::build;
 
 /// The outcome of asking a member.
@@ -40,6 +43,8 @@ pub struct Attendee {
     pub presence: Presence,
     /// Whether a member of a cluster has `--backup-to`, if it has told.
     pub has_backup: Option<bool>,
+    /// `None` for a single node, and unless the member has told it.
+    pub profile: Option<MemberProfile>,
 }
 
 impl MemberCondition {
@@ -56,6 +61,33 @@ impl MemberCondition {
     }
 }
 
+impl MemberProfile {
+    pub(super) fn of(keyspace: &Keyspace, state: &ServerState) -> MemberProfile {
+        MemberProfile {
+            certificates: MemberCertificate::earliest_of(&state.metrics.certificates.all()),
+            tls_problems: state.metrics.certificates.problems(),
+            limit_bytes: keyspace.maintenance().data_limit().bytes,
+            shared_flags: state.shared_flags.get().cloned().unwrap_or_default(),
+        }
+    }
+}
+
+impl MemberCertificate {
+    /// For each file, the first of some sorted certificates.
+    pub fn earliest_of(sorted: &[CertificateExpiry]) -> Vec<MemberCertificate> {
+        let mut earliest = BTreeMap::new();
+        for expiry in sorted {
+            earliest.entry(&expiry.file).or_insert_with(|| MemberCertificate {
+                file: expiry.file.display().to_string(),
+                subject: expiry.certificate.subject.clone(),
+                not_after: expiry.certificate.not_after.to_string(),
+                not_after_seconds: expiry.not_after_seconds(),
+            });
+        }
+        earliest.into_values().collect()
+    }
+}
+
 impl Node {
     /// All members, by name. A member that hangs delays the answer only until its probes have failed too.
     pub async fn roll_call(&self) -> Vec<Attendee> {
@@ -69,9 +101,9 @@ impl Node {
                     presence => presence,
                 },
             };
-            let has_backup = match (self, &presence) {
-                (Node::Member(member), Presence::Told(_)) => member.has_backup(id).await,
-                _ => None,
+            let (has_backup, profile) = match (self, &presence) {
+                (Node::Member(member), Presence::Told(_)) => tokio::join!(member.has_backup(id), member.profile_of(id)),
+                _ => (None, None),
             };
             let (name, urls) = match row.published {
                 Some(own) => (own.name, own.client_urls),
@@ -87,6 +119,7 @@ impl Node {
                 is_here: id == here,
                 presence,
                 has_backup,
+                profile,
             }
         });
         let mut attendees = join_all(attendees).await;
@@ -105,11 +138,18 @@ impl Membership {
         }
     }
 
+    async fn profile_of(&self, id: MemberId) -> Option<MemberProfile> {
+        match timeout(self.peers.silence_timeout(), self.ask(id, PeerQuestion::Profile)).await {
+            Ok(PeerAnswer::Profile(profile)) => Some(profile),
+            _ => None,
+        }
+    }
+
     async fn presence_of(&self, id: MemberId) -> Presence {
         if id == self.id() {
             return Presence::Told(self.condition());
         }
-        if let Some((why, since)) = self.peers.silence_of(id) {
+        if let Some((why, since)) = self.peers.silence_of(id).filter(|_| !self.peers.collects_questions(id)) {
             return Presence::Silent { why, since };
         }
         match timeout(self.peers.silence_timeout(), self.peers.ask(id, &PeerQuestion::Condition)).await {

@@ -9,14 +9,25 @@ use storage::fs::FileSystem;
 use tokio::task::JoinSet;
 
 use super::membership::Membership;
+use crate::protocol::PeerAnswer;
 use crate::start::remains::{expire_remains, report_diverged};
 use crate::transport::listener::PeerListener;
+use crate::transport::peers::return_questions::Answerer;
 
 /// They run until the runtime ends. Some end earlier, when their work is done. Blocks.
 pub(crate) fn start(member: &Arc<Membership>, fs: &Arc<dyn FileSystem>, sockets: Vec<Listener>) {
     let own = || Arc::clone(member);
     let settings = &member.peers.settings;
     let mut tasks = JoinSet::new();
+
+    // The member owns its peers, so they must not keep it alive.
+    let answering = Arc::downgrade(member);
+    member.peers.answerer.get_or_init(|| {
+        Answerer(Box::new(move |question| match answering.upgrade() {
+            Some(member) => Box::pin(async move { member.answer(question).await }),
+            None => Box::pin(std::future::ready(PeerAnswer::NotNow)),
+        }))
+    });
 
     tasks
         .spawn(member.handle.clone().keep_time(Arc::new(SystemClock::new()), settings.heartbeat / TICKS_PER_HEARTBEAT));

@@ -13,7 +13,7 @@ use std::net::UdpSocket;
 use std::path::Path;
 
 use rpc_net::edge::host_name;
-use rpc_net::edge::member_url::MemberUrl;
+use rpc_net::edge::member_url::{MemberUrl, certified_host};
 use storage::Error;
 use storage::dir::{Entry, locate, write_atomic};
 use storage::fs::{FileSystem, RealFs};
@@ -80,7 +80,7 @@ fn is_this_machine(host: &str) -> bool {
 /// `None` for a URL without TLS.
 fn tls_host(url: &str) -> Option<&str> {
     let url = MemberUrl::parse(url)?;
-    if url.scheme == "https" { Some(host_name(url.address)) } else { None }
+    if url.scheme == "https" { Some(certified_host(host_name(url.address))) } else { None }
 }
 
 #[cfg(test)]

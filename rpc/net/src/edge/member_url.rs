@@ -36,6 +36,12 @@ impl<'a> MemberUrl<'a> {
         self.scheme.starts_with("unix")
     }
 
+    /// True if the host looks like an IPv6 address, and one of its brackets is missing.
+    pub fn lacks_brackets(self) -> bool {
+        let is_enclosed = self.address.starts_with('[') && self.address.contains(']');
+        !self.is_unix() && !is_enclosed && self.address.matches(':').count() > 1
+    }
+
     pub fn authority(self) -> Option<Authority> {
         self.address.parse().ok()
     }
@@ -44,6 +50,16 @@ impl<'a> MemberUrl<'a> {
     pub fn socket_address(self) -> Option<SocketAddr> {
         self.address.parse().ok()
     }
+}
+
+/// The host of a URL as the system's resolver takes it. In a URL, the zone of an IPv6 address follows `%25`.
+pub fn resolvable_host(host: &str) -> String {
+    host.replacen("%25", "%", 1)
+}
+
+/// The host of a URL as a certificate names it: without the zone of an IPv6 address.
+pub fn certified_host(host: &str) -> &str {
+    host.split_once('%').map_or(host, |(address, _)| address)
 }
 
 /// The sorted peer URLs of each member, by name.
@@ -56,6 +72,8 @@ pub enum InitialClusterError {
     NoPair(String),
     #[error("{0:?} comes twice, or is no URL such as https://10.0.0.1:2380")]
     BadUrl(String),
+    #[error("{0:?} lacks the brackets of an IPv6 address, as in https://[fd00::1]:2380")]
+    NoBrackets(String),
 }
 
 /// Reads a comma-separated list of `NAME=URL`.
@@ -75,7 +93,9 @@ pub fn read_initial_cluster(list: &str) -> (InitialCluster, Vec<InitialClusterEr
             continue;
         };
         let url = url.trim();
-        if !MemberUrl::is_for_peers(url) || !seen.insert(url) {
+        if MemberUrl::parse(url).is_some_and(MemberUrl::lacks_brackets) {
+            faults.push(InitialClusterError::NoBrackets(url.to_owned()));
+        } else if !MemberUrl::is_for_peers(url) || !seen.insert(url) {
             faults.push(InitialClusterError::BadUrl(url.to_owned()));
         }
         members.entry(name.trim().to_owned()).or_default().push(url.to_owned());
@@ -96,6 +116,10 @@ mod tests {
         assert_eq!(members.get("b").expect("b"), &["http://[::1]:1", "https://b:2"]);
 
         assert_eq!(parse_initial_cluster("a=http://a:1,b"), Err(InitialClusterError::NoPair("b".to_owned())));
+        for url in ["http://fd00::1:2380", "http://[fd00::1:2380", "https://fd00::1]:2380"] {
+            let refusal = parse_initial_cluster(&format!("a={url}"));
+            assert_eq!(refusal, Err(InitialClusterError::NoBrackets(url.to_owned())));
+        }
         for url in ["http://a:1", "http://b", "ftp://b:1", "b:1", "http://b:1/path"] {
             let list = format!("a=http://a:1,b={url}");
             assert_eq!(parse_initial_cluster(&list), Err(InitialClusterError::BadUrl(url.to_owned())));

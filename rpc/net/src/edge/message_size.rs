@@ -14,7 +14,7 @@ use tonic::Status;
 
 use super::gzip::InflatedBody;
 use crate::memory::{MemoryAccount, MemoryBudget};
-use crate::meters::Method;
+use crate::meters::{Method, log_too_large};
 
 /// One byte says whether the message is compressed, four bytes how long it is.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -209,6 +209,7 @@ impl Messages {
         let [compressed, a, b, c, d] = self.prefix;
         let length = usize::try_from(u32::from_be_bytes([a, b, c, d])).unwrap_or(usize::MAX);
         if length > self.bytes_max {
+            log_too_large(length);
             let text = format!("grpc: received message larger than max ({length} vs. {})", self.bytes_max);
             return Err(Status::resource_exhausted(text));
         }

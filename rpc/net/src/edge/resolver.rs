@@ -14,6 +14,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
+use crate::edge::member_url::resolvable_host;
 use crate::threads::on_own_thread;
 
 /// A name with a known address waits so long for a newer one.
@@ -116,7 +117,7 @@ fn look_up(host: &str, port: u16) -> io::Result<watch::Sender<KnownName>> {
     }
 
     let answered = name.clone();
-    let host = host.to_owned();
+    let host = resolvable_host(host);
     let lookup = move || {
         let found = (host, port).to_socket_addrs();
         answered.send_modify(|known| {

@@ -220,9 +220,10 @@ impl Grpc {
         }
         let admitted = self.admission.admit(&mut request);
         let version = request.headers().get("client-api-version").and_then(|version| version.to_str().ok());
-        let Some(call) = self.calls.begin(request.uri().path(), version) else {
+        let Some(mut call) = self.calls.begin(request.uri().path(), version) else {
             return self.route(admitted, request).await;
         };
+        call.ask_for_prefix(request.extensions_mut());
         let method = Arc::clone(call.method());
         let mut audited =
             self.calls.audit.begin(origin_of(method.path, request.extensions()), request.extensions_mut());

@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry};
 use rpc_wire::status::CODE_NAMES;
 use rpc_wire::{CALLS, CallName};
@@ -119,7 +120,14 @@ impl Calls {
         let method = self.methods.get(path)?;
         method.started.inc();
         self.versions.count(version, method.unary);
-        Some(Call { method: Arc::clone(method), ended: false, begun: Instant::now(), client: None, reply_bytes: 0 })
+        Some(Call {
+            method: Arc::clone(method),
+            ended: false,
+            begun: Instant::now(),
+            client: None,
+            prefix: None,
+            reply_bytes: 0,
+        })
     }
 }
 
@@ -131,6 +139,18 @@ impl Method {
     }
 }
 
+/// The prefix of a request's first key, for the line of a slow call. The service finds it in the request's extensions.
+#[derive(Clone, Debug, Default)]
+pub struct KeyPrefix(pub Arc<OnceLock<Bytes>>);
+
+/// Logs that a request is refused for its size, which the client's error does not tell its operator.
+pub fn log_too_large(bytes: usize) {
+    static LINE: RareLine = RareLine::new();
+    if let Some(unsaid) = LINE.is_due() {
+        warn!(bytes, unsaid, "refused a request that is larger than --max-request-bytes");
+    }
+}
+
 /// A call under way; if it is dropped before it has ended, the client has cancelled it.
 #[derive(Debug)]
 pub struct Call {
@@ -138,6 +158,7 @@ pub struct Call {
     ended: bool,
     begun: Instant,
     client: Option<SocketAddr>,
+    prefix: Option<KeyPrefix>,
     reply_bytes: u64,
 }
 
@@ -145,6 +166,13 @@ impl Call {
     /// The counters of its method.
     pub fn method(&self) -> &Arc<Method> {
         &self.method
+    }
+
+    /// Lets the service name the keys of a call that can count as slow.
+    pub(crate) fn ask_for_prefix(&mut self, extensions: &mut http::Extensions) {
+        if self.method.slow_after.is_some() {
+            extensions.insert(self.prefix.insert(KeyPrefix::default()).clone());
+        }
     }
 
     /// Names the client for the log.
@@ -174,14 +202,26 @@ impl Call {
         if let Some(seconds) = &method.seconds {
             seconds.observe(took.as_secs_f64());
         }
-        // The line has nothing from messages or headers, which may hold secrets.
+        // The line has no name of a key, and nothing else from messages or headers, which may hold secrets.
         if let Some(expected) = method.slow_after.filter(|expected| took > *expected)
             && let Some(unsaid) = method.slow_line.is_due()
         {
             let code = CODE_NAMES.get(code);
             let from = self.client.map(tracing::field::display);
             let reply_bytes = self.reply_bytes;
-            warn!(method = method.path, ?took, ?expected, code, from, reply_bytes, unsaid, "request took too long");
+            let prefix = self.prefix.as_ref().and_then(|prefix| prefix.0.get()).filter(|prefix| !prefix.is_empty());
+            let prefix = prefix.map(|prefix| tracing::field::display(prefix.escape_ascii()));
+            warn!(
+                method = method.path,
+                prefix,
+                ?took,
+                ?expected,
+                code,
+                from,
+                reply_bytes,
+                unsaid,
+                "request took too long"
+            );
         }
     }
 }

@@ -1,13 +1,19 @@
 //! Counts the requests for keys as they arrive, so that refused and failing ones show in `top` too.
 
+use bytes::Bytes;
+use objects::keys::folder_of_key;
 use rpc_auth::caller;
 use rpc_net::edge::{ClientAddress, ClientName};
+use rpc_net::meters::KeyPrefix;
 use rpc_state::traffic::{KeySpan, SampledRequest, TrafficClient};
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::request_op::Request as Operation;
 use tonic::Request;
 
 use crate::context::Context;
+
+/// The most bytes of a key that the log shows.
+const PREFIX_BYTES_MAX: usize = 128;
 
 /// The sender of a call.
 pub(crate) fn client_of<T>(call: &Request<T>) -> TrafficClient {
@@ -67,14 +73,17 @@ impl<'a, T> CallCounter<'a, T> {
     }
 
     pub(crate) fn range(&self, range: &pb::RangeRequest) {
+        self.name_prefix(&range.key);
         self.read(|| KeySpan::from_wire(&range.key, &range.range_end));
     }
 
     pub(crate) fn put(&self, put: &pb::PutRequest) {
+        self.name_prefix(&put.key);
         self.write(|| KeySpan::key(&put.key), put.key.len() + put.value.len());
     }
 
     pub(crate) fn delete(&self, delete: &pb::DeleteRangeRequest) {
+        self.name_prefix(&delete.key);
         self.write(|| KeySpan::from_wire(&delete.key, &delete.range_end), 0);
     }
 
@@ -94,8 +103,16 @@ impl<'a, T> CallCounter<'a, T> {
 
         if branch.is_empty() {
             for compare in &txn.compare {
+                self.name_prefix(&compare.key);
                 self.read(|| KeySpan::from_wire(&compare.key, &compare.range_end));
             }
+        }
+    }
+
+    /// Two levels tell the type of a Kubernetes object, and no name.
+    fn name_prefix(&self, key: &Bytes) {
+        if let Some(KeyPrefix(prefix)) = self.call.extensions().get() {
+            prefix.get_or_init(|| key.slice(..folder_of_key(key, 0, 2, b'/').len().min(PREFIX_BYTES_MAX)));
         }
     }
 

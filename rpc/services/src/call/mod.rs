@@ -43,6 +43,7 @@ use prost::Message;
 use rpc_auth::caller;
 use rpc_members::MemberAdmission;
 use rpc_net::audit::{AuditRecorder, CallFacts};
+use rpc_net::meters::log_too_large;
 use rpc_state::metrics::Timed;
 use rpc_wire::convert::Envelope;
 use rpc_wire::status;
@@ -126,7 +127,9 @@ impl Context {
         notes.add(|facts| R::audit(&request, facts));
 
         if let Some(bytes) = duties.request_bytes {
-            Envelope::check(bytes, self.config.max_request_bytes).map_err(|error| status::of(&error))?;
+            Envelope::check(bytes, self.config.max_request_bytes)
+                .inspect_err(|_| log_too_large(bytes))
+                .map_err(|error| status::of(&error))?;
         }
         if duties.needs_barrier && !has_caught_up {
             self.barrier().await?;

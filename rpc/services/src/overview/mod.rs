@@ -104,6 +104,7 @@ impl Overview {
             history_erased_below: erasure.map_or(0, |erasure| erasure.below.0),
             full_store,
             has_apiserver,
+            always_keeps_history: self.context.config.always_keeps_history,
             compacts_automatically: self.context.config.compacts_automatically,
         }
     }
@@ -111,6 +112,8 @@ impl Overview {
 
 fn member(member: &Attendee) -> pb::OverviewMember {
     let told = condition(member).cloned().unwrap_or_default();
+    let profile = member.profile.clone().unwrap_or_default();
+    let expiry_seconds = profile.certificates.iter().map(|certificate| certificate.not_after_seconds).min();
     pb::OverviewMember {
         id: member.id.0,
         name: member.name.clone(),
@@ -121,6 +124,8 @@ fn member(member: &Attendee) -> pb::OverviewMember {
         version: told.version,
         revision: told.revision,
         used_bytes: told.used_bytes,
+        limit_bytes: profile.limit_bytes,
+        certificate_expiry_ms: expiry_seconds.unwrap_or_default().saturating_mul(1000),
     }
 }
 

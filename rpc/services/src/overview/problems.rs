@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rpc_members::{Attendee, MemberCondition, Presence};
+use rpc_members::{Attendee, MemberCertificate, MemberCondition, Presence};
 use rpc_net::edge::{CertificateExpiry, ExpiryStage};
 use rpc_state::backup::BackupStatus;
 use rpc_wire::advice;
@@ -94,10 +94,17 @@ impl HealthFacts<'_> {
                 and the server reserves it again.";
             problems.push(HealthProblem::mild("the ballast is missing", advice));
         }
-        problems.extend(self.of_certificates());
-        problems.extend(self.tls_problems.iter().map(|why| {
-            HealthProblem::mild("a TLS file has a problem", format!("Check it before any restart: {why}."))
-        }));
+        problems.extend(self.of_tls("", &MemberCertificate::earliest_of(self.certificates), self.tls_problems));
+        for member in self.members.iter().filter(|member| !member.is_here) {
+            if let Some(profile) = &member.profile {
+                problems.extend(self.of_tls(
+                    &format!(" of {}", member.name),
+                    &profile.certificates,
+                    &profile.tls_problems,
+                ));
+            }
+        }
+        problems.extend(self.of_shared_flags());
         problems.sort_by_key(|problem| !problem.grave);
         problems
     }
@@ -218,30 +225,46 @@ impl HealthFacts<'_> {
         Some(HealthProblem::mild("nearly full", format!("Little space is left for puts: {advice}.")))
     }
 
-    /// One problem for each file, about its earliest expiry.
-    fn of_certificates(&self) -> Vec<HealthProblem> {
-        let mut earliest = BTreeMap::new();
-        for expiry in self.certificates {
-            earliest.entry(&expiry.file).or_insert(expiry);
-        }
-
+    /// The problems of one member's TLS files. `whose` names that member, unless it is this one.
+    fn of_tls(&self, whose: &str, certificates: &[MemberCertificate], faults: &[String]) -> Vec<HealthProblem> {
         let mut problems = Vec::new();
-        for (file, expiry) in earliest {
-            let which = format!("The certificate {} in {}", expiry.certificate.subject, file.display());
-            let date = expiry.certificate.not_after;
-            match expiry.stage(self.now_seconds) {
+        for MemberCertificate { file, subject, not_after, not_after_seconds } in certificates {
+            let which = format!("The certificate {subject} in {file}");
+            match ExpiryStage::of(*not_after_seconds, self.now_seconds) {
                 ExpiryStage::Distant => {}
                 ExpiryStage::Near => problems.push(HealthProblem::mild(
-                    "a certificate expires soon",
-                    format!("{which} expires on {date}. Renew it, and check the other members."),
+                    format!("a certificate{whose} expires soon"),
+                    format!("{which} expires on {not_after}. Renew it."),
                 )),
                 ExpiryStage::Past => problems.push(HealthProblem::grave(
-                    "a certificate has expired",
-                    format!("{which} has expired on {date}. Renew it, or remove it if it is unused."),
+                    format!("a certificate{whose} has expired"),
+                    format!("{which} has expired on {not_after}. Renew it, or remove it if it is unused."),
                 )),
             }
         }
+        for why in faults {
+            let advice = format!("Check it before any restart: {why}.");
+            problems.push(HealthProblem::mild(format!("a TLS file{whose} has a problem"), advice));
+        }
         problems
+    }
+
+    /// One problem for each flag in which the members must agree, and do not.
+    fn of_shared_flags(&self) -> Vec<HealthProblem> {
+        let mut by_flag = BTreeMap::<&str, BTreeMap<&str, Vec<&str>>>::new();
+        for member in self.members {
+            for (flag, value) in member.profile.iter().flat_map(|profile| &profile.shared_flags) {
+                by_flag.entry(flag).or_default().entry(value).or_default().push(&member.name);
+            }
+        }
+
+        let problem = |(flag, by_value): (&str, BTreeMap<&str, Vec<&str>>)| {
+            let values =
+                Vec::from_iter(by_value.iter().map(|(value, names)| format!("{value:?} at {}", names.join(", "))));
+            let advice = format!("It is {}. Give all members the same value.", values.join("; "));
+            HealthProblem::mild(format!("--{flag} differs between members"), advice)
+        };
+        by_flag.into_iter().filter(|(_, by_value)| by_value.len() > 1).map(problem).collect()
     }
 }
 
@@ -273,6 +296,7 @@ mod tests {
             is_here: id == 1,
             presence,
             has_backup: None,
+            profile: None,
         };
         (1..).zip([("a", Presence::Told(sound())), ("b", b), ("c", c)]).map(member).collect()
     }
@@ -383,6 +407,21 @@ mod tests {
         let problems = HealthFacts { alarms, full_store: Some("delete /a/"), ..facts(&members) }.problems();
         let advice: Vec<_> = problems.iter().map(|problem| &problem.advice).collect();
         assert_eq!(advice, ["Member c raised it. Puts are refused: delete /a/."]);
+    }
+
+    #[test]
+    fn the_certificates_and_flags_of_other_members_count() {
+        let mut members = cluster(Presence::Told(sound()), Presence::Told(sound()));
+        for (member, (quota, days)) in members.iter_mut().zip([("8", 400), ("8", 9), ("2", 400)]) {
+            let [file, subject, not_after] = ["peer.crt", "CN=x", "soon"].map(str::to_owned);
+            member.profile = Some(rpc_members::MemberProfile {
+                certificates: vec![MemberCertificate { file, subject, not_after, not_after_seconds: days * 86_400 }],
+                shared_flags: [("quota", quota), ("same", "1")].map(|(flag, value)| (flag.into(), value.into())).into(),
+                ..Default::default()
+            });
+        }
+        assert_eq!(headlines(&facts(&members)), "a certificate of b expires soon, --quota differs between members");
+        assert!(format!("{:?}", facts(&members).problems()).contains("at c; \\\"8\\\" at a, b."));
     }
 
     #[test]

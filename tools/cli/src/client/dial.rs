@@ -14,6 +14,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Uri};
 use hyper_util::rt::TokioIo;
 use rpc_net::edge::Named;
+use rpc_net::edge::member_url::{certified_host, resolvable_host};
 use rpc_wire::status;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -262,7 +263,7 @@ impl Target {
         let Some(mut config) = self.tls.clone() else { return Ok(stream) };
 
         Arc::make_mut(&mut config).alpn_protocols = vec![protocol.to_vec()];
-        let name = ServerName::try_from(host.to_owned());
+        let name = ServerName::try_from(certified_host(host).to_owned());
         let name = name.map_err(|error| DialFailure::Other(format!("{host}: {error}")))?;
         match TlsConnector::from(config).connect(name, stream).await {
             Ok(stream) => Ok(Box::new(stream)),
@@ -291,7 +292,7 @@ impl Target {
             return Ok(Box::new(UnixStream::connect(path).await?));
         }
         let port = self.uri.port_u16().unwrap_or(DEFAULT_PORT);
-        let stream = TcpStream::connect((host, port)).await?;
+        let stream = TcpStream::connect((resolvable_host(host), port)).await?;
         stream.set_nodelay(true)?;
         Ok(Box::new(stream))
     }

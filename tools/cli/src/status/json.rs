@@ -54,5 +54,7 @@ fn member(member: &pb::OverviewMember) -> Value {
         "version": reported.map(|reported| &reported.version),
         "revision": reported.map(|reported| reported.revision),
         "used_bytes": reported.map(|reported| reported.used_bytes),
+        "limit_bytes": Some(member.limit_bytes).filter(|bytes| *bytes > 0),
+        "certificate_expiry_ms": Some(member.certificate_expiry_ms).filter(|time_ms| *time_ms > 0),
     })
 }

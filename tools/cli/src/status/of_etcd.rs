@@ -89,5 +89,6 @@ fn row(member: &Member, reported: Option<&StatusResponse>, leader: u64) -> pb::O
         version: reported.version,
         revision: reported.header.unwrap_or_default().revision,
         used_bytes: reported.db_size_in_use.unsigned_abs(),
+        ..pb::OverviewMember::default()
     }
 }

@@ -134,8 +134,8 @@ fn certificates(overview: &pb::OverviewResponse) -> Vec<Vec<String>> {
 }
 
 fn members(members: &[pb::OverviewMember]) -> Vec<String> {
-    let heading =
-        ["MEMBER", "ID", "ROLE", "STATE", "VERSION", "REVISION", "IN USE", "URLS"].map(str::to_owned).to_vec();
+    let heading = ["MEMBER", "ID", "ROLE", "STATE", "VERSION", "REVISION", "IN USE", "URLS", "LIMIT", "CERTIFICATES"];
+    let heading = heading.map(str::to_owned).to_vec();
     let row = |member: &pb::OverviewMember| {
         let reported = if member.version.is_empty() {
             ["-"; 3].map(str::to_owned)
@@ -143,11 +143,18 @@ fn members(members: &[pb::OverviewMember]) -> Vec<String> {
             [member.version.clone(), member.revision.to_string(), size::text(member.used_bytes)]
         };
         let known = [member.name.clone(), format!("{:x}", member.id), role(member).to_owned(), state(member)];
-        known.into_iter().chain(reported).chain([member.urls.join(",")]).collect()
+        let limit = (member.limit_bytes > 0).then(|| size::text(member.limit_bytes));
+        let expiry = when::spelt(member.certificate_expiry_ms, "until %F").filter(|_| member.certificate_expiry_ms > 0);
+        let further = [limit, expiry].map(|text| text.unwrap_or_else(|| "-".to_owned()));
+        known.into_iter().chain(reported).chain([member.urls.join(",")]).chain(further).collect()
     };
 
     let rows: Vec<Vec<String>> = [heading].into_iter().chain(members.iter().map(row)).collect();
-    let aligns = [[Align::Left; 5].as_slice(), &[Align::Right, Align::Right, Align::Left]].concat();
+    let mut aligns = [[Align::Left; 5].as_slice(), &[Align::Right, Align::Right, Align::Left]].concat();
+    // The facts above have both for a single node.
+    if members.len() > 1 && members.iter().any(|member| member.limit_bytes > 0) {
+        aligns.extend([Align::Right, Align::Left]);
+    }
     columns::lines(&aligns, &rows)
 }
 

@@ -7,7 +7,7 @@ use storage::dir::{Contents, Entry, remains_of_store};
 use storage::fs::RealFs;
 use storage::{MemberId, Position};
 use tokio::runtime::Handle;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::fetch::FETCH_TIMEOUT;
 use super::inquiry::{PeerAddress, PeerReply};
@@ -62,11 +62,21 @@ impl Bootstrap<'_> {
         self.records.own.from = settings.initial_member_id(listed_urls(settings)?);
         let mut is_running = false;
         let mut is_led = false;
+        let mut strays = Vec::new();
         for other in self.inquiry().others(&table) {
             // A member that does not answer may start later.
             let reply = self.inquiry().ask(&other, &PeerQuestion::Members, settings.election)?;
             if let Ok(PeerReply { first: PeerAnswer::Refused(PeerRefusal::OtherCluster), .. }) = reply {
-                return Err(self.other_cluster(&table, &other));
+                // A founder with other flags has nothing that a majority with these flags could lose.
+                strays.push(other.id);
+                if !table.majority(|id| !strays.contains(&id)) || !self.inquiry().is_founding_at(&other.url) {
+                    return Err(self.other_cluster(&table, &other));
+                }
+                warn!(
+                    member = settings.label(&table, other.id),
+                    "a founder has another --initial-cluster or --initial-cluster-token; correct its flags, empty its \
+                     data directory, and start it again"
+                );
             }
             // A directory that has never run loses nothing by believing this.
             if let Ok(PeerReply { first: PeerAnswer::Refused(PeerRefusal::BothRemoved), .. }) = reply {

@@ -97,6 +97,12 @@ impl Inquiry<'_> {
         self.call(url, PeerGreeting::default(), &PeerQuestion::Members, 3 * self.settings.election)?.into_report()
     }
 
+    /// True if the member at a URL has no data, and its cluster has never had a leader. It may belong to any cluster.
+    pub(super) fn is_founding_at(&self, url: &str) -> bool {
+        let reply = self.call(url, PeerGreeting::default(), &PeerQuestion::IsFounding, 3 * self.settings.election);
+        matches!(reply, Ok(PeerReply { first: PeerAnswer::IsFounding(true), .. }))
+    }
+
     /// True for the table of a member that was forced by mistake. It has the highest edition, and lacks the real peers.
     pub(super) fn is_overruled(&self, table: &MemberTable) -> bool {
         table.removed.contains(&self.own.from) && self.overruled().iter().any(|id| table.members.contains_key(id))

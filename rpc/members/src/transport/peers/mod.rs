@@ -5,6 +5,7 @@ mod link;
 mod own_address;
 mod probes;
 mod return_path;
+pub(crate) mod return_questions;
 mod verdicts;
 
 use std::collections::BTreeMap;
@@ -35,6 +36,7 @@ pub(crate) struct Peers {
     pub(crate) own: PeerGreeting,
     pub(crate) store: RaftStore,
     pub(crate) handle: OnceLock<ClusterHandle>,
+    pub(crate) answerer: OnceLock<return_questions::Answerer>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Arc<ClusterClock>,
     known: Mutex<BTreeMap<MemberId, KnownPeer>>,
@@ -70,6 +72,7 @@ pub(crate) struct KnownPeer {
     cannot_call: bool,
     /// The lanes that it collects.
     collected: BTreeMap<Lane, mpsc::Sender<PeerMessage>>,
+    collected_questions: return_questions::CollectedQuestions,
     questions: Option<(String, Channel)>,
 }
 
@@ -96,6 +99,7 @@ impl Peers {
             own,
             store,
             handle: OnceLock::new(),
+            answerer: OnceLock::new(),
             metrics,
             clock,
             known: Mutex::default(),
@@ -117,7 +121,14 @@ impl Peers {
     ///
     /// The future is boxed, so that the protocol is compiled here, and not again in each crate that awaits an answer.
     pub(crate) fn ask<'a>(&'a self, to: MemberId, question: &'a PeerQuestion) -> BoxFuture<'a, PeerAnswer> {
-        Box::pin(async move { self.try_to_ask(to, question).await.unwrap_or(PeerAnswer::NotNow) })
+        Box::pin(async move {
+            let answer = if self.collects_questions(to) {
+                self.ask_by_return_path(to, question).await
+            } else {
+                self.try_to_ask(to, question).await.ok()
+            };
+            answer.unwrap_or(PeerAnswer::NotNow)
+        })
     }
 
     async fn try_to_ask(&self, to: MemberId, question: &PeerQuestion) -> Result<PeerAnswer, DialError> {

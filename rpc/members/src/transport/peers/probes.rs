@@ -153,6 +153,7 @@ impl Peers {
             let both = try_join(self.collect_lane(id, Lane::Signals), self.collect_lane(id, Lane::Entries));
             tokio::select! {
                 Err(why) = both => debug!(member = %self.label(id), why, "collecting messages failed"),
+                never = self.keep_answering(id) => return never,
                 () = no_longer => {}
             }
             sleep(self.settings.heartbeat).await;

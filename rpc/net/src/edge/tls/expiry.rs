@@ -88,7 +88,14 @@ impl CertificateExpiry {
 
     /// The stage at a time in seconds since 1970.
     pub fn stage(&self, now_seconds: u64) -> ExpiryStage {
-        match self.not_after_seconds().checked_sub(now_seconds) {
+        ExpiryStage::of(self.not_after_seconds(), now_seconds)
+    }
+}
+
+impl ExpiryStage {
+    /// Both times are in seconds since 1970.
+    pub fn of(not_after_seconds: u64, now_seconds: u64) -> ExpiryStage {
+        match not_after_seconds.checked_sub(now_seconds) {
             None => ExpiryStage::Past,
             Some(..=NOTICE_SECONDS) => ExpiryStage::Near,
             Some(_) => ExpiryStage::Distant,

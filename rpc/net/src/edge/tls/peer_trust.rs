@@ -19,6 +19,7 @@ use super::config::key_pair;
 use super::dialled::DialledStream;
 use super::files::Named;
 use super::reload::Tls;
+use crate::edge::member_url::certified_host;
 
 /// How long a new connection waits for the check for changed files.
 const RELOAD_TIMEOUT: Duration = Duration::from_millis(500);
@@ -47,7 +48,7 @@ impl PeerTrust {
         let mut config = self.config().map_err(io::Error::other)?;
         config.alpn_protocols = vec![protocol.to_vec()];
 
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let name = ServerName::try_from(certified_host(host).to_owned()).map_err(io::Error::other)?;
         let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
         DialledStream::verify(stream.map_err(DialledStream::explain)?, self.rules.clone())
     }

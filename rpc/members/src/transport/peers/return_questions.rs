@@ -1,0 +1,126 @@
+//! Questions for a member that cannot be called: it collects them as it does Raft's messages, and calls with each answer.
+//!
+//! So a member behind a one-way firewall publishes its name, renews leases and sees the others in `status`.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::fmt;
+
+use axum::body::Body;
+use cluster::{PacketReader, packet};
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt, stream};
+use storage::MemberId;
+use tokio::sync::{mpsc, oneshot};
+use tracing::debug;
+
+use super::Peers;
+use super::link::WAITING_MAX;
+use crate::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerQuestion};
+use crate::transport::dial;
+
+/// Answers a question as the running member does.
+pub(crate) struct Answerer(pub(crate) Box<dyn Fn(PeerQuestion) -> BoxFuture<'static, PeerAnswer> + Send + Sync>);
+
+impl fmt::Debug for Answerer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Answerer")
+    }
+}
+
+/// The questions that one member collects.
+#[derive(Debug, Default)]
+pub(super) struct CollectedQuestions {
+    queue: Option<mpsc::Sender<Vec<u8>>>,
+    last_number: u64,
+    open: BTreeMap<u64, oneshot::Sender<Vec<u8>>>,
+}
+
+impl Peers {
+    /// The way to a member that collects questions, under the conditions of `return_path`.
+    fn question_queue(&self, to: MemberId) -> Option<mpsc::Sender<Vec<u8>>> {
+        let known = self.known();
+        let known = known.get(&to).filter(|known| known.probe_failure.is_some() && !known.answer.is_barred)?;
+        known.collected_questions.queue.clone().filter(|queue| !queue.is_closed())
+    }
+
+    /// True if a member answers although calls to it fail.
+    pub(crate) fn collects_questions(&self, id: MemberId) -> bool {
+        self.question_queue(id).is_some()
+    }
+
+    /// `None` unless the member collects the question, and answers it.
+    pub(super) async fn ask_by_return_path(&self, to: MemberId, question: &PeerQuestion) -> Option<PeerAnswer> {
+        let queue = self.question_queue(to)?;
+        let (sender, answer) = oneshot::channel();
+        let number = {
+            let mut known = self.known();
+            let collected = &mut known.entry(to).or_default().collected_questions;
+            collected.open.retain(|_, asker| !asker.is_closed());
+            // A late answer to an earlier start of this member must match no question of this one.
+            collected.last_number = collected.last_number.max(self.own.incarnation.unwrap_or_default() >> 1) + 1;
+            collected.open.insert(collected.last_number, sender);
+            collected.last_number
+        };
+        queue.try_send(packet(&PeerAnswer::Question(number, question.clone()))).ok()?;
+
+        let mut reader = PacketReader::default();
+        tokio::select! {
+            answer = answer => reader.push(&answer.ok()?),
+            () = queue.closed() => return None,
+        }
+        reader.take(LARGE_BYTES).ok()?
+    }
+
+    /// The answer to `PeerQuestion::CollectQuestions`. It ends an earlier one.
+    pub(crate) fn questions_for(&self, to: MemberId) -> Body {
+        let (queue, waiting) = mpsc::channel(WAITING_MAX);
+        let fresh = CollectedQuestions { queue: Some(queue), ..CollectedQuestions::default() };
+        let mut known = self.known();
+        let collected = &mut known.entry(to).or_default().collected_questions;
+        *collected = CollectedQuestions { last_number: collected.last_number, ..fresh };
+        Body::from_stream(stream::unfold(waiting, async |mut waiting: mpsc::Receiver<Vec<u8>>| {
+            Some((Ok::<_, Infallible>(waiting.recv().await?), waiting))
+        }))
+    }
+
+    pub(crate) fn take_reply(&self, from: MemberId, number: u64, answer: &[u8]) {
+        let asker = self.known().get_mut(&from).and_then(|known| known.collected_questions.open.remove(&number));
+        asker.into_iter().for_each(|asker| drop(asker.send(answer.to_vec())));
+    }
+
+    /// Answers the questions of a member for ever. One of 0.9.0 hands out none, and its messages flow all the same.
+    pub(super) async fn keep_answering(&self, from: MemberId) -> Infallible {
+        loop {
+            let Err(why) = self.answer_collected(from).await;
+            debug!(member = %self.label(from), why, "collecting questions failed");
+            tokio::time::sleep(self.settings.election).await;
+        }
+    }
+
+    /// An answer that is lost ends the call, which tells the member to ask again.
+    async fn answer_collected(&self, from: MemberId) -> Result<Infallible, String> {
+        let Answerer(answer) = self.answerer.get().ok_or("this member has not started")?;
+        let (url, greeting) = self.address(from)?;
+        let channel = dial::channel(&url, &self.settings.trust, self.settings.election, Lane::Signals)?;
+        let mut questions = dial::call(channel, greeting, &PeerQuestion::CollectQuestions, None).await?;
+        let reply = async |number: u64, question: PeerQuestion| {
+            let answer = packet(&answer(question).await);
+            self.try_to_ask(from, &PeerQuestion::Reply(number, answer.into())).await
+        };
+
+        let mut replies = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                next = questions.next(LARGE_BYTES) => match next? {
+                    PeerAnswer::Question(number, question) => replies.push(reply(number, question)),
+                    _ => return Err("it refuses this member".to_owned()),
+                },
+                Some(outcome) = replies.next() => if !matches!(outcome?, PeerAnswer::ReplyTaken) {
+                    return Err("it refuses an answer".to_owned());
+                },
+            }
+        }
+    }
+}
