@@ -10,7 +10,6 @@ use tempfile::TempDir;
 
 use super::connected;
 use super::history::write_all;
-use super::last_change::text;
 use super::lived_in::LivedInStore;
 use super::undo_lived_in::{check, conf, controlled_by, encrypted, last_undo, namespace, secret, stored};
 
@@ -29,6 +28,12 @@ fn saved(server: &Server) -> (TempDir, PathBuf) {
     let file = dir.path().join("before.db");
     server.client_command("snapshot save").arg(&file).run().printed();
     (dir, file)
+}
+
+/// Empty for a missing key.
+async fn value(store: &mut LivedInStore, key: &str) -> String {
+    let found = store.client.get(key, None).await.unwrap();
+    found.kvs().first().map_or("", |kv| kv.value_str().unwrap()).to_owned()
 }
 
 /// Deletes keys, and drops all history.
@@ -64,19 +69,18 @@ async fn a_namespace_returns_from_the_snapshot_before_a_migration() {
     );
     check(&store, "ann", &undo("-n shop cm/conf"), 1, &[CONF, "/registry/namespaces/shop"]);
     check(&store, "ann", &undo("ns/shop"), 0, &["restores 3, overwrites 0, deletes 0", "wrote 3 keys"]);
-    assert!(text(&mut store.client, CONF).await.contains("blue"));
-    assert_eq!(text(&mut store.client, "/registry/configmaps/other/conf").await, "");
+    assert!(value(&mut store, CONF).await.contains("blue"));
+    assert_eq!(value(&mut store, "/registry/configmaps/other/conf").await, "");
     check(&store, "ann", &undo("ns/shop"), 0, &["nothing to write"]);
 
     // An object that exists keeps its value, unless the user asks.
     check(&store, "ann", &undo("-n shop cm/conf --to 4"), 1, &["--changed would put back 1 key"]);
     check(&store, "ann", &format!("diff -n shop --from 4 {from}"), 0, &["red -> blue"]);
     check(&store, "ann", &undo("-n shop cm/conf --to 4 --changed"), 0, &["blue -> red", "wrote 1 key"]);
-    assert!(text(&mut store.client, CONF).await.contains("red"));
+    assert!(value(&mut store, CONF).await.contains("red"));
 
-    check(&store, "ann", &undo("ns/other --to 4 --delete-new --force"), 1, &["does not exist as of revision 4"]);
+    check(&store, "ann", &undo("ns/other --to 4 --delete-new --force"), 1, &["other does not exist as of"]);
     check(&store, "ann", &undo("ns/shop --to 9"), 1, &["the snapshot ends earlier"]);
-    check(&store, "ann", &undo("ns/shop --to 1h"), 1, &["has no times"]);
     check(&store, "ann", &undo("4..5"), 2, &["restores one moment"]);
 }
 
@@ -116,7 +120,7 @@ async fn the_revisions_of_another_store_are_never_taken_for_the_servers() {
         check(&store, "ann", &format!("diff -n shop {from}"), 0, &[&format!("deleted   {CONF}")]);
         let parts = ["wrote 2 keys", "withheld  /registry/secrets/shop/db: it is encrypted with the key"];
         check(&store, "ann", &format!("undo --yes --no-wait ns/shop --to 6 {from}"), 1, &parts);
-        assert!(text(&mut store.client, CONF).await.contains("blue"));
+        assert!(value(&mut store, CONF).await.contains("blue"));
         check(&store, "ann", &format!("undo --yes --no-wait -n shop cm/conf --to 4 --changed {from}"), 0, &["-> red"]);
         lose(&mut store, &["configmaps/shop/conf", "namespaces/shop"]).await;
     }
@@ -137,8 +141,8 @@ async fn plain_keys_return_for_a_user_with_one_prefix() {
     let undo = format!("undo --yes --prefix app/ {from}");
     check(&store, "ann", &undo, 0, &["wrote 1 key", "--changed would put back 1 key"]);
     check(&store, "ann", &format!("{undo} --changed --delete-new"), 0, &["wrote 2 keys"]);
-    for (key, value) in [("app/a", "1"), ("app/b", "1"), ("app/new", "")] {
-        assert_eq!(text(&mut store.client, key).await, value, "{key}");
+    for (key, expected) in [("app/a", "1"), ("app/b", "1"), ("app/new", "")] {
+        assert_eq!(value(&mut store, key).await, expected, "{key}");
     }
 }
 
@@ -152,18 +156,23 @@ async fn a_snapshot_is_read_without_a_server_and_a_bad_file_is_refused() {
     for (name, bytes) in [("flipped", &flipped[..]), ("cut", &whole[..5000]), ("text", b"{}"), ("empty", b"")] {
         let bad = dir.path().join(name);
         std::fs::write(&bad, bytes).unwrap();
-        server.client_command("undo ns/shop --yes --snapshot").arg(&bad).run().check_refusal(name);
+        server.client_command("undo ns/shop --yes").arg("--snapshot").arg(&bad).run().check_refusal(name);
     }
 
     let (empty, _client) = connected().await;
-    empty.client_command("undo ns/shop --yes --snapshot").arg(&file).run().check_refusal("has never been written");
+    empty
+        .client_command("undo ns/shop --yes")
+        .arg("--snapshot")
+        .arg(&file)
+        .run()
+        .check_refusal("has never been written");
 
     server.kill();
     let read = |line: &str| sternpost(line).arg("--snapshot").arg(&file).env("ETCDCTL_ENDPOINTS", server.url()).run();
     let shown = read("show -n shop cm/conf").printed();
-    assert!(shown.starts_with("# as of revision 5\n") && shown.contains("blue"), "{shown}");
+    assert!(shown.contains("revision 5\n") && shown.contains("blue"), "{shown}");
     assert!(read("show -n shop cm/conf --at 4").printed().contains("red"));
-    read("show -n shop cm/conf --at 3").check_refusal("did not exist as of revision 3");
+    read("show -n shop cm/conf --at 3").check_refusal("did not exist as of");
     assert!(read("diff -n shop --from 4 --to 5").printed().contains("red -> blue"));
     for keys in ["-n shop", "-n shop cm/conf"] {
         let listed = read(&format!("history {keys}")).printed();

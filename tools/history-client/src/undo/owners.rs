@@ -171,7 +171,17 @@ pub(super) async fn gone_containers(
 
 /// The last change of a key beside the planned ones. A user may lack the right to it, and still undo those.
 pub(super) async fn last_change(client: &ApiClient, key: &Bytes, now: i64) -> Result<Option<pb::Change>, Status> {
-    Ok(if_permitted(client.back_from(key.clone(), now).next().await)?.flatten())
+    let Some(last) = if_permitted(client.back_from(key.clone(), now).next().await)? else { return Ok(None) };
+    let Some(end) = client.backup_end else { return Ok(last) };
+
+    // The change may lie between the end of a backup or a snapshot and the server's history, and so be in neither.
+    let Some(living) = if_permitted(client.get(key.clone(), now).await)? else { return Ok(None) };
+    if last.as_ref().and_then(|last| last.after.as_ref()) == living.as_ref() {
+        return Ok(last);
+    }
+    let moment = Some(pb::Moment { revision: living.as_ref().map_or(end + 1, |kv| kv.mod_revision), time_ms: 0 });
+    let before = last.and_then(|last| last.after.or(last.before));
+    Ok(Some(pb::Change { key: key.clone(), before, after: living, moment, ..Default::default() }))
 }
 
 /// The key of an owner of a built-in type, if the last version of that key confirms it.
