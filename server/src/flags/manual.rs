@@ -1,4 +1,4 @@
-//! `sternpost manual DIR`: writes man pages and shell completions, from the tables of `--help`.
+//! `sternpost manual DIR` and `sternpost completion SHELL`: man pages and shell completions, from the tables of `--help`.
 
 use std::io;
 use std::path::Path;
@@ -9,8 +9,30 @@ use clap_mangen::Man;
 use rpc_state::metrics::build::VERSION;
 use tools_cli::{self, Stop};
 
-/// The command's line in the server's help.
-pub(super) const SUMMARY: &str = "`sternpost manual DIR` writes man pages and completions for bash, zsh and fish.";
+/// The commands' lines in the server's help.
+pub(super) const SUMMARY: &str = "`sternpost completion SHELL` prints the completion script for bash, zsh or fish.
+`sternpost manual DIR` writes man pages and these scripts.";
+
+const SHELLS: [Shell; 3] = [Shell::Bash, Shell::Zsh, Shell::Fish];
+
+pub(super) fn completion(arguments: &[String]) -> Stop {
+    let shell = match arguments {
+        [flag] if flag == "--help" || flag == "-h" => return Stop::Print(SUMMARY.to_owned()),
+        [name] => SHELLS.into_iter().find(|shell| shell.to_string() == *name),
+        _ => None,
+    };
+    let Some(shell) = shell else { return Stop::usage("completion needs one of bash, zsh and fish".to_owned()) };
+
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut program(), "sternpost", &mut script);
+    Stop::Print(String::from_utf8_lossy(&script).into_owned())
+}
+
+/// The server's flags and all commands.
+fn program() -> Command {
+    let server = super::grammar::command().no_binary_name(false).version(VERSION);
+    server.subcommands(tools_cli::all_with_output_flags()).disable_help_subcommand(true)
+}
 
 pub(super) fn run(arguments: &[String]) -> Stop {
     match arguments {
@@ -25,9 +47,8 @@ pub(super) fn run(arguments: &[String]) -> Stop {
 
 fn write(dir: &str) -> io::Result<()> {
     std::fs::create_dir_all(dir)?;
-    let server = super::grammar::command().no_binary_name(false).version(VERSION);
-    let mut program = server.subcommands(tools_cli::all()).disable_help_subcommand(true);
-    for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
+    let mut program = program();
+    for shell in SHELLS {
         clap_complete::generate_to(shell, &mut program.clone(), "sternpost", dir)?;
     }
 

@@ -61,6 +61,9 @@ pub(crate) fn from_process(arguments: &[String]) -> Result<Settings, Stop> {
     if let Some((_, rest)) = arguments.split_first().filter(|(first, _)| *first == "manual") {
         return Err(manual::run(rest));
     }
+    if let Some((_, rest)) = arguments.split_first().filter(|(first, _)| *first == "completion") {
+        return Err(manual::completion(rest));
+    }
     let ours = std::env::vars_os().filter(|(name, _)| environment::is_ours(&name.to_string_lossy()));
     let pair = |(name, value)| Ok::<_, Stop>((text("variable", name)?, text("variable", value)?));
     let variables = ours.map(pair).collect::<Result<Vec<_>, _>>()?;

@@ -1,6 +1,7 @@
 //! The commands for keys and for maintenance, and the server's hints at its ways in.
 
 mod clones;
+mod convention;
 mod files;
 mod password_prompt;
 mod past_dumps;

@@ -203,7 +203,7 @@ async fn doubtful_command_lines_are_refused() {
     let server = Server::start(&[]).await;
     for (line, part) in [
         ("del a b", "not a second key"),
-        ("get a -w json", "get and watch have -o"),
+        ("get a -w fields", "other formats need etcdctl"),
         ("get a --prefix --order DESCEND", "ascending order"),
         ("del a --prefix --batch-size 0", "--batch-size"),
         ("get a b --prefix", "cannot be used with"),

@@ -143,6 +143,6 @@ async fn wrong_flags_and_ports_are_named() {
     check(here, "health --endpoints 127.0.0.1:99999,wrong://a", 1, "the port is not a number up to 65535");
     for line in ["history a", "snapshot save file", "health"] {
         check(here, &format!("{line} --endpoints {url} --cert a"), 2, "--cert needs --key");
-        check(here, &format!("--command-timeout 5s --endpoints {url} {line}"), 2, "etcdctl's --command-timeout");
+        check(here, &format!("--keepalive-time 5s --endpoints {url} {line}"), 2, "etcdctl's --keepalive-time");
     }
 }

@@ -41,17 +41,6 @@ pub(crate) fn natural() -> impl TypedValueParser<Value = i64> {
     clap::value_parser!(i64).range(0..)
 }
 
-// etcdctl's flag, for the commands that have only its plain output.
-#[derive(Args)]
-pub(crate) struct PlainOutput {
-    #[arg(short, long, hide = true, value_name = "FORMAT", value_parser = only_simple)]
-    write_out: Option<String>,
-}
-
-fn only_simple(format: &str) -> Result<String, &'static str> {
-    if format == "simple" { Ok(format.to_owned()) } else { Err("only etcdctl has this format; `status` has -o json") }
-}
-
 /// Flags, and which of them stood on the command line. A suggested command repeats those, and inherits the variables.
 #[derive(Clone)]
 pub(crate) struct WithSources<Flags> {

@@ -1,14 +1,13 @@
 //! Reads a command line as etcdctl does, where clap alone would not.
 
-use clap::{ArgAction, Args, Command, CommandFactory, Parser};
+use clap::{ArgAction, Args, Command, FromArgMatches};
 
 use crate::client::Connection;
-use crate::{ParsedCommand, Stop};
+use crate::console::OutputStyle;
+use crate::{ParsedCommand, Stop, grammar, output_flags};
 
 /// Flags of etcdctl that no command has, each with the number of its words.
-const ONLY_OF_ETCDCTL: [(&str, usize); 7] = [
-    ("--command-timeout", 2),
-    ("--dial-timeout", 2),
+const ONLY_OF_ETCDCTL: [(&str, usize); 5] = [
     ("--keepalive-time", 2),
     ("--keepalive-timeout", 2),
     ("--insecure-discovery", 1),
@@ -35,11 +34,25 @@ pub fn help_as_flag(arguments: Vec<String>) -> Vec<String> {
 const ETCDCTL_COMMANDS: [&str; 11] =
     ["auth", "check", "diagnosis", "elect", "endpoint", "lock", "make-mirror", "move-leader", "role", "txn", "user"];
 
+/// A command, and how it is to print.
+pub(super) struct Invocation {
+    pub(super) command: ParsedCommand,
+    pub(super) style: OutputStyle,
+}
+
+impl Invocation {
+    fn parse(arguments: &[String]) -> Result<Invocation, clap::Error> {
+        let matches = grammar().try_get_matches_from(arguments)?;
+        let (_, flags) = matches.subcommand().expect("the grammar requires a command");
+        Ok(Invocation { style: output_flags::style(flags)?, command: ParsedCommand::from_arg_matches(&matches)? })
+    }
+}
+
 /// The command that a line begins with. `None` if the line is the server's.
-pub(super) fn parse(line: &[String]) -> Option<Result<ParsedCommand, Stop>> {
+pub(super) fn parse(line: &[String]) -> Option<Result<Invocation, Stop>> {
     let arguments = command_first(line);
     let word = arguments.first()?;
-    if let Some(command) = ParsedCommand::command().find_subcommand(word) {
+    if let Some(command) = grammar().find_subcommand(word) {
         return Some(parse_known(command, &arguments));
     }
 
@@ -47,7 +60,9 @@ pub(super) fn parse(line: &[String]) -> Option<Result<ParsedCommand, Stop>> {
         "run `sternpost status` or `sternpost health`; `etcdctl endpoint` works with Sternpost too".to_owned()
     } else if ETCDCTL_COMMANDS.contains(&word.as_str()) {
         format!("{word} is a command of etcdctl: run `etcdctl {word}`, which works with Sternpost")
-    } else if leading_flags(line) > 0 && line.first().is_some_and(|flag| flag.starts_with("--") || flag == "-w") {
+    } else if leading_flags(line) > 0
+        && line.first().is_some_and(|flag| flag.starts_with("--") || flag == "-w" || flag == "-o")
+    {
         let flag = line.first()?.split('=').next()?;
         format!("{flag} is a flag of the commands, and no command follows it that this program knows")
     } else {
@@ -62,13 +77,13 @@ fn leading_flags(arguments: &[String]) -> usize {
     let takes_value = |flag: &str| {
         let is_named = |name| flag.strip_prefix("--") == Some(name);
         connection.get_arguments().filter_map(|known| known.get_long()).any(is_named)
-            || ["-n", "--namespace", "-w", "--write-out"].contains(&flag)
+            || ["-n", "--namespace", "-w", "--write-out", "-o", "--output"].contains(&flag)
     };
 
     let mut at = 0;
     while let Some(word) = arguments.get(at) {
         at += match word.as_str() {
-            "-A" | "--all-namespaces" => 1,
+            "-A" | "--all-namespaces" | "-wjson" | "-ojson" => 1,
             flag if takes_value(flag) => 2,
             flag if flag.split_once('=').is_some_and(|(flag, _)| takes_value(flag)) => 1,
             flag if flag.starts_with("-n") && !flag.starts_with("-name") => 1,
@@ -98,10 +113,10 @@ fn command_first(line: &[String]) -> Vec<String> {
 }
 
 fn is_subcommand(name: &str, inner: &str) -> bool {
-    ParsedCommand::command().find_subcommand(name).is_some_and(|command| command.find_subcommand(inner).is_some())
+    grammar().find_subcommand(name).is_some_and(|command| command.find_subcommand(inner).is_some())
 }
 
-fn parse_known(command: &Command, arguments: &[String]) -> Result<ParsedCommand, Stop> {
+fn parse_known(command: &Command, arguments: &[String]) -> Result<Invocation, Stop> {
     let (flags, rest) = arguments.split_at(arguments.iter().take_while(|word| *word != "--").count());
     if let Some((flag, _)) = flags.iter().find_map(|word| only_of_etcdctl(word)) {
         return Err(Stop::usage(format!("the commands do not have etcdctl's {flag}: leave it out")));
@@ -113,7 +128,7 @@ fn parse_known(command: &Command, arguments: &[String]) -> Result<ParsedCommand,
     {
         return watch;
     }
-    ParsedCommand::try_parse_from(&arguments).map_err(|error| without_passwords(error.into(), &arguments))
+    Invocation::parse(&arguments).map_err(|error| without_passwords(error.into(), &arguments))
 }
 
 /// Go's switches take a value: `--prefix=true` becomes `--prefix`, and `--prefix=false` takes the switch back.
@@ -145,15 +160,15 @@ fn with_plain_switches(command: &Command, words: &[String]) -> Vec<String> {
 }
 
 /// A `--` behind the key begins a program. One before the key only ends the flags, as in `watch -- -key`.
-fn watch_with_program(arguments: &[String]) -> Option<Result<ParsedCommand, Stop>> {
+fn watch_with_program(arguments: &[String]) -> Option<Result<Invocation, Stop>> {
     for (at, _) in arguments.iter().enumerate().filter(|(_, word)| *word == "--").take(2) {
         let (watch, program) = arguments.split_at(at);
-        if let Ok(ParsedCommand::Watch(mut args)) = ParsedCommand::try_parse_from(watch) {
+        if let Ok(Invocation { command: ParsedCommand::Watch(mut args), style }) = Invocation::parse(watch) {
             args.program = program.get(1..)?.to_vec();
             if args.program.is_empty() {
                 return Some(Err(Stop::usage("no command follows --".to_owned())));
             }
-            return Some(Ok(ParsedCommand::Watch(args)));
+            return Some(Ok(Invocation { command: ParsedCommand::Watch(args), style }));
         }
 
         // etcdctl would take the key from there, and run what this program takes for a key.
@@ -182,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_switch_takes_the_values_of_go() {
-        let commands = ParsedCommand::command();
+        let commands = grammar();
         for (line, expected) in [
             ("get a --prefix=true --keys-only=0 --rev=1", "get a --prefix --rev=1"),
             ("get --prefix a --prefix=false", "get a"),
@@ -204,7 +219,9 @@ mod tests {
             ("watch -- -a", ""),
             ("watch -- -a b -- run", "run"),
         ] {
-            let Some(Ok(ParsedCommand::Watch(args))) = parse(&words(line)) else { panic!("{line}") };
+            let Some(Ok(Invocation { command: ParsedCommand::Watch(args), .. })) = parse(&words(line)) else {
+                panic!("{line}")
+            };
             assert_eq!(args.program, words(program), "{line}");
         }
     }

@@ -5,19 +5,23 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use objects::escaped_line;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::status;
+use serde_json::{Value, json};
 use text::duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::Status;
 
-use crate::arguments::PlainOutput;
-use crate::client::{self, CONNECT_TIMEOUT, Client, Connection};
-use crate::console::{print, print_stored};
+use crate::client::{self, Client, Connection, timeouts};
+use crate::console::{print, print_reply, print_stored, prints_json};
 use crate::error::{CommandError, note};
+use crate::etcdctl_json;
 
 /// A lease is renewed this often within its TTL, so that one renewal may fail.
 const RENEWALS_PER_TTL: u32 = 3;
+/// After this long without an answer, a renewal goes to another member.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 const KEEP_ALIVE_HELP: &str = "It renews the lease three times per TTL, also across reconnections. It ends once a TTL has passed without a renewal.
 As in etcdctl, the exit code is 0 when the lease has expired or is revoked; with --once it is then 1.";
@@ -27,8 +31,6 @@ As in etcdctl, the exit code is 0 when the lease has expired or is revoked; with
 pub(super) struct LeaseArgs {
     #[command(flatten)]
     connection: Connection,
-    #[command(flatten)]
-    output: PlainOutput,
     #[command(subcommand)]
     command: LeaseCommand,
 }
@@ -111,11 +113,23 @@ pub(super) fn run(args: &LeaseArgs) -> Result<(), CommandError> {
     client::run(&args.connection, async |client| match args.command {
         LeaseCommand::Grant { ttl } => {
             let lease = grant(client, ttl).await.map_err(|refusal| client.write_failure(refusal))?;
-            print(format_args!("lease {} granted with TTL({}s)", HexLeaseId(lease.id), lease.ttl))
+            let id = HexLeaseId(lease.id);
+            print_reply(
+                format_args!("lease {id} granted with TTL({}s)", lease.ttl),
+                &json!({"id": id.to_string(), "ttl": lease.ttl}),
+                &etcdctl_json::lease_reply(
+                    lease.header,
+                    json!({"ID": lease.id, "TTL": lease.ttl, "Error": lease.error}),
+                ),
+            )
         }
         LeaseCommand::Revoke { id } => {
-            revoke(client, id).await?;
-            print(format_args!("lease {id} revoked"))
+            let reply = revoke(client, id).await?;
+            print_reply(
+                format_args!("lease {id} revoked"),
+                &json!({"result": "revoked", "id": id.to_string()}),
+                &etcdctl_json::reply(reply.header, json!({})),
+            )
         }
         LeaseCommand::Timetolive { id, keys } => {
             time_to_live(client, pb::LeaseTimeToLiveRequest { id: id.0, keys }).await
@@ -138,6 +152,14 @@ async fn time_to_live(client: &Client, request: pb::LeaseTimeToLiveRequest) -> R
     let id = HexLeaseId(request.id);
     let lists_keys = request.keys;
     let lease: pb::LeaseTimeToLiveResponse = client.ask("/etcdserverpb.Lease/LeaseTimeToLive", request).await?;
+    if prints_json() {
+        let names = lists_keys.then(|| Value::from_iter(lease.keys.iter().map(escaped_line)));
+        let encoded =
+            (!lease.keys.is_empty()).then(|| Value::from_iter(lease.keys.iter().map(|key| etcdctl_json::bytes(key))));
+        let own = json!({"id": id.to_string(), "ttl": lease.ttl, "granted_ttl": lease.granted_ttl, "keys": names});
+        let theirs = json!({"id": lease.id, "ttl": lease.ttl, "granted-ttl": lease.granted_ttl, "keys": encoded});
+        return print_reply("", &own, &etcdctl_json::lease_reply(lease.header, theirs));
+    }
     if lease.granted_ttl == 0 && lease.ttl == -1 {
         return print(format_args!("lease {id} already expired"));
     }
@@ -153,7 +175,13 @@ async fn time_to_live(client: &Client, request: pb::LeaseTimeToLiveRequest) -> R
 async fn list(client: &Client) -> Result<(), CommandError> {
     let all: pb::LeaseLeasesResponse = client.ask("/etcdserverpb.Lease/LeaseLeases", pb::LeaseLeasesRequest {}).await?;
     let ids: String = all.leases.iter().map(|lease| format!("\n{}", HexLeaseId(lease.id))).collect();
-    print(format_args!("found {} leases{ids}", all.leases.len()))
+    let own = Value::from_iter(all.leases.iter().map(|lease| json!({"id": HexLeaseId(lease.id).to_string()})));
+    let theirs = Value::from_iter(all.leases.iter().map(|lease| json!({"id": lease.id})));
+    print_reply(
+        format_args!("found {} leases{ids}", all.leases.len()),
+        &json!({"leases": own}),
+        &etcdctl_json::lease_reply(all.header, json!({"leases": theirs})),
+    )
 }
 
 /// Each renewal is a stream of its own.
@@ -162,7 +190,12 @@ async fn renew(client: &Client, id: HexLeaseId) -> Result<pb::LeaseKeepAliveResp
 }
 
 fn print_renewal(renewal: &pb::LeaseKeepAliveResponse) -> Result<(), CommandError> {
-    print(format_args!("lease {} keepalived with TTL({})", HexLeaseId(renewal.id), renewal.ttl))
+    let id = HexLeaseId(renewal.id);
+    print_reply(
+        format_args!("lease {id} keepalived with TTL({})", renewal.ttl),
+        &json!({"id": id.to_string(), "ttl": renewal.ttl}),
+        &etcdctl_json::lease_reply(renewal.header, json!({"ID": renewal.id, "TTL": renewal.ttl})),
+    )
 }
 
 async fn renew_once(client: &Client, id: HexLeaseId) -> Result<(), CommandError> {
@@ -174,7 +207,8 @@ async fn renew_once(client: &Client, id: HexLeaseId) -> Result<(), CommandError>
 }
 
 async fn keep_alive(client: &mut Client, id: HexLeaseId) -> Result<(), CommandError> {
-    let (mut sent, mut renewal) = renew_through_outage(client, id, CONNECT_TIMEOUT).await?;
+    let (mut sent, mut renewal) =
+        renew_through_outage(client, id, timeouts::command().unwrap_or(RENEWAL_TIMEOUT)).await?;
     // From here on, the TTL limits an outage.
     client.outage_max = Duration::MAX;
 
@@ -185,7 +219,7 @@ async fn keep_alive(client: &mut Client, id: HexLeaseId) -> Result<(), CommandEr
         sleep_until(sent + interval).await;
 
         // A silent member must not use up the lease's time.
-        let answer_timeout = interval.clamp(Duration::from_secs(1), CONNECT_TIMEOUT);
+        let answer_timeout = interval.clamp(Duration::from_secs(1), RENEWAL_TIMEOUT);
         let Ok(renewed) = timeout_at(sent + ttl, renew_through_outage(client, id, answer_timeout)).await else {
             note(format_args!("no renewal was answered within the TTL of {} seconds", renewal.ttl));
             break;

@@ -6,6 +6,7 @@
 //! | module | contains |
 //! |---|---|
 //! | `command_line.rs` | the parsing of a line as etcdctl does it |
+//! | `output_flags.rs`, `console.rs` | `-o` and `-w`, and the printing of text or JSON |
 //! | `client/` | the client that the commands share: it chooses an endpoint, logs in and reconnects |
 //! | `error.rs` | the failures of all commands, and their exit codes |
 //! | `keys/` | `put`, `get`, `del`, `watch`, `ls`, `dump` and `load` |
@@ -30,12 +31,14 @@ mod arguments;
 pub mod backup;
 pub mod check_migration;
 mod client;
+mod colour;
 mod columns;
 mod command_line;
 mod console;
 mod download;
 mod error;
 mod etcd_wal;
+mod etcdctl_json;
 mod export;
 mod go_text;
 mod hand_back;
@@ -50,6 +53,7 @@ mod maintenance;
 mod member;
 mod member_flags;
 mod new_directory;
+mod output_flags;
 mod peer_cert;
 mod progress;
 mod resize;
@@ -61,7 +65,7 @@ mod top;
 mod verify;
 
 pub use command_line::help_as_flag;
-use console::summarize;
+use console::conclude_with_figures;
 use error::CommandError;
 pub use stop::Stop;
 
@@ -178,14 +182,14 @@ impl ParsedCommand {
             ParsedCommand::Undo(args) => history::undo::run(args),
             ParsedCommand::Forget(args) => history::forget::run(args),
             ParsedCommand::Snapshot(args) => snapshot::run(args),
-            ParsedCommand::Backup(command) => backup::run(command).map(summarize),
-            ParsedCommand::Import(command) => import::run(command).map(summarize),
-            ParsedCommand::Export(command) => export::run(command).map(summarize),
-            ParsedCommand::HandBack(args) => hand_back::run(args).map(summarize),
-            ParsedCommand::Verify(args) => verify::run(args).map(summarize),
-            ParsedCommand::Resize(args) => resize::run(args).map(summarize),
-            ParsedCommand::PeerCert(args) => peer_cert::run(args).map(summarize),
-            ParsedCommand::Health(args) => health::run(args).map(summarize),
+            ParsedCommand::Backup(command) => backup::run(command),
+            ParsedCommand::Import(command) => import::run(command).map(conclude_with_figures),
+            ParsedCommand::Export(command) => export::run(command).map(conclude_with_figures),
+            ParsedCommand::HandBack(args) => hand_back::run(args).map(conclude_with_figures),
+            ParsedCommand::Verify(args) => verify::run(args).map(conclude_with_figures),
+            ParsedCommand::Resize(args) => resize::run(args),
+            ParsedCommand::PeerCert(args) => peer_cert::run(args),
+            ParsedCommand::Health(args) => health::run(args),
         }
     }
 }
@@ -194,14 +198,31 @@ impl ParsedCommand {
 /// so are the server's flags.
 pub fn run(arguments: &[String]) -> Option<ExitCode> {
     Some(match command_line::parse(arguments)? {
-        Ok(command) => command.run().map_or_else(CommandError::report, |()| ExitCode::SUCCESS),
+        Ok(command_line::Invocation { command, style }) => {
+            console::set_style(style);
+            command.run().map_or_else(CommandError::report, |()| ExitCode::SUCCESS)
+        }
         Err(stop) => stop.report(),
     })
 }
 
-/// The arguments of every command.
+/// The commands of this crate, with all of their flags.
+fn grammar() -> Command {
+    ParsedCommand::command().mut_subcommands(output_flags::add)
+}
+
+/// Every command, without the output flags that all of them share.
 pub fn all() -> impl Iterator<Item = Command> {
-    let commands: Vec<Command> = ParsedCommand::command().get_subcommands().cloned().collect();
+    commands_of(&ParsedCommand::command())
+}
+
+/// Every command, as it is parsed.
+pub fn all_with_output_flags() -> impl Iterator<Item = Command> {
+    commands_of(&grammar())
+}
+
+fn commands_of(program: &Command) -> impl Iterator<Item = Command> + use<> {
+    let commands: Vec<Command> = program.get_subcommands().cloned().collect();
     commands.into_iter().chain([check_migration::arguments()])
 }
 
@@ -241,7 +262,7 @@ mod tests {
 
     #[test]
     fn arguments_are_sound_and_help_names_every_command() {
-        ParsedCommand::command().debug_assert();
+        grammar().debug_assert();
         for command in ParsedCommand::command().get_subcommands() {
             let name = command.get_name();
             assert!(summary().contains(&format!("\n  {name} ")), "{}", summary());
@@ -277,12 +298,13 @@ mod tests {
             ("--endpoints a user add ann", "`etcdctl user`"),
             ("endpoint status", "`sternpost status`"),
             ("--endpoints a membr list", "no command follows"),
-            ("-w json get a", "get and watch have -o"),
+            ("-w json get a -o table", "different formats"),
+            ("get a --command-timeout 1x", "1x"),
             ("-w table member list", "etcdctl"),
             ("member add a", "--peer-urls"),
             ("member add a --peer-urls http://a:1,b:1", "https://10.0.0.1:2380"),
             ("member update 1 --peer-urls 10.0.0.1:2380", "https://10.0.0.1:2380"),
-            ("member remove default", "`sternpost member list`"),
+            ("member remove", "<MEMBER>"),
             ("lease revoke 7587869165910281987", "694d86cddc38cf03"),
             ("watch a --", "no command follows"),
             ("import", "etcd"),

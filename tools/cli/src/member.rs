@@ -6,11 +6,12 @@ use clap::{Args, Subcommand};
 use objects::escaped_line;
 use rpc_net::edge::member_url::MemberUrl;
 use rpc_wire::pb::etcdserverpb as pb;
+use serde_json::{Value, json};
 
-use crate::arguments::PlainOutput;
 use crate::client::{self, Client, Connection};
-use crate::console::print;
+use crate::console::print_reply;
 use crate::error::{CommandError, note};
+use crate::etcdctl_json;
 use crate::go_text;
 
 const LIST_HELP: &str = "Each line has ID, status, name, peer URLs, client URLs, and whether the member is a learner.";
@@ -22,8 +23,6 @@ A voter counts towards the quorum at once, so add a learner, and promote it when
 pub(super) struct MemberArgs {
     #[command(flatten)]
     connection: Connection,
-    #[command(flatten)]
-    output: PlainOutput,
     #[command(subcommand)]
     command: MemberCommand,
 }
@@ -41,24 +40,21 @@ enum MemberCommand {
     Add(AddArgs),
     /// Remove a member
     Remove {
-        /// The member, in hexadecimal
-        #[arg(value_parser = parse_id)]
-        id: u64,
+        /// Its name, or its ID in hexadecimal
+        member: String,
     },
     /// Change the peer URLs of a member
     Update {
-        /// The member, in hexadecimal
-        #[arg(value_parser = parse_id)]
-        id: u64,
+        /// Its name, or its ID in hexadecimal
+        member: String,
         /// Its new peer URLs, comma-separated
         #[arg(long, value_name = "URLS", value_delimiter = ',', value_parser = parse_peer_url, required = true)]
         peer_urls: Vec<String>,
     },
     /// Make a learner a voter
     Promote {
-        /// The learner, in hexadecimal
-        #[arg(value_parser = parse_id)]
-        id: u64,
+        /// Its name, or its ID in hexadecimal
+        member: String,
     },
 }
 
@@ -75,8 +71,24 @@ struct AddArgs {
     learner: bool,
 }
 
-fn parse_id(text: &str) -> Result<u64, &'static str> {
-    u64::from_str_radix(text, 16).map_err(|_| "write the ID in hexadecimal, as `sternpost member list` prints it")
+/// The ID of the member that has this name or ID. A name may look like an ID, so a word that means two is refused.
+fn id_among(members: &[pb::Member], word: &str) -> Result<u64, CommandError> {
+    let id = u64::from_str_radix(word, 16).ok();
+    // A member has no name until it has started, and an unset shell variable must not mean it.
+    let is_meant = |member: &&pb::Member| Some(member.id) == id || !word.is_empty() && member.name == word;
+    match members.iter().filter(is_meant).collect::<Vec<_>>().as_slice() {
+        [only] => Ok(only.id),
+        // The list may lag, so the leader decides on an ID.
+        [] => id.ok_or_else(|| format!("no member is named '{word}', and one that has not started has only an ID: `sternpost member list` prints both").into()),
+        several => {
+            let ids: Vec<String> = several.iter().map(|member| format!("0{:x} ({})", member.id, member.name)).collect();
+            Err(format!("'{word}' means several members, so give one of these IDs: {}", ids.join(", ")).into())
+        }
+    }
+}
+
+async fn find(client: &Client, word: &str) -> Result<u64, CommandError> {
+    id_among(&client.members().await?.members, word)
 }
 
 /// Why a value of `--peer-urls` is refused.
@@ -120,27 +132,53 @@ pub(super) fn run(args: &MemberArgs) -> Result<(), CommandError> {
             list(client, pb::MemberListRequest { linearizable: consistency == "l" }).await
         }
         MemberCommand::Add(args) => add(client, args).await,
-        MemberCommand::Remove { id } => {
-            let request = pb::MemberRemoveRequest { id: *id };
+        MemberCommand::Remove { member } => {
+            let id = find(client, member).await?;
+            let request = pb::MemberRemoveRequest { id };
             let reply: pb::MemberRemoveResponse = client.change("/etcdserverpb.Cluster/MemberRemove", request).await?;
-            print_change(*id, "removed from", reply.header)
+            print_change(id, "removed from", reply.header, &reply.members)
         }
-        MemberCommand::Update { id, peer_urls } => {
-            let request = pb::MemberUpdateRequest { id: *id, peer_ur_ls: peer_urls.clone() };
+        MemberCommand::Update { member, peer_urls } => {
+            let id = find(client, member).await?;
+            let request = pb::MemberUpdateRequest { id, peer_ur_ls: peer_urls.clone() };
             let reply: pb::MemberUpdateResponse = client.change("/etcdserverpb.Cluster/MemberUpdate", request).await?;
-            print_change(*id, "updated in", reply.header)
+            print_change(id, "updated in", reply.header, &reply.members)
         }
-        MemberCommand::Promote { id } => {
-            let request = pb::MemberPromoteRequest { id: *id };
+        MemberCommand::Promote { member } => {
+            let id = find(client, member).await?;
+            let request = pb::MemberPromoteRequest { id };
             let reply: pb::MemberPromoteResponse =
                 client.change("/etcdserverpb.Cluster/MemberPromote", request).await?;
-            print_change(*id, "promoted in", reply.header)
+            print_change(id, "promoted in", reply.header, &reply.members)
         }
     })
 }
 
-fn print_change(id: u64, change: &str, header: Option<pb::ResponseHeader>) -> Result<(), CommandError> {
-    print(format_args!("Member {id:16x} {change} cluster {:16x}", header.unwrap_or_default().cluster_id))
+fn print_change(
+    id: u64,
+    change: &str,
+    header: Option<pb::ResponseHeader>,
+    members: &[pb::Member],
+) -> Result<(), CommandError> {
+    print_reply(
+        change_line(id, change, header),
+        &json!({"id": format!("{id:x}"), "members": Value::from_iter(members.iter().map(member_json))}),
+        &etcdctl_json::reply(header, json!({"members": Value::from_iter(members.iter().map(etcdctl_json::member))})),
+    )
+}
+
+fn change_line(id: u64, change: &str, header: Option<pb::ResponseHeader>) -> String {
+    format!("Member {id:16x} {change} cluster {:16x}", header.unwrap_or_default().cluster_id)
+}
+
+fn member_json(member: &pb::Member) -> Value {
+    json!({
+        "id": format!("{:x}", member.id),
+        "name": member.name,
+        "peer_urls": member.peer_ur_ls,
+        "client_urls": member.client_ur_ls,
+        "is_learner": member.is_learner,
+    })
 }
 
 async fn list(client: &Client, request: pb::MemberListRequest) -> Result<(), CommandError> {
@@ -151,35 +189,45 @@ async fn list(client: &Client, request: pb::MemberListRequest) -> Result<(), Com
         reply => reply?,
     };
 
-    for member in reply.members {
-        let pb::Member { id, name, peer_ur_ls, client_ur_ls, is_learner } = member;
+    let line = |pb::Member { id, name, peer_ur_ls, client_ur_ls, is_learner }: &pb::Member| {
         let state = if name.is_empty() { "unstarted" } else { "started" };
         let [peers, clients] = [peer_ur_ls, client_ur_ls].map(|urls| urls.join(","));
-        print(escaped_line(format!("{id:x}, {state}, {name}, {peers}, {clients}, {is_learner}")))?;
-    }
-    Ok(())
+        escaped_line(format!("{id:x}, {state}, {name}, {peers}, {clients}, {is_learner}"))
+    };
+    let members = || reply.members.iter();
+    print_reply(
+        Vec::from_iter(members().map(line)).join("\n"),
+        &json!({"members": Value::from_iter(members().map(member_json))}),
+        &etcdctl_json::reply(reply.header, json!({"members": Value::from_iter(members().map(etcdctl_json::member))})),
+    )
 }
 
 async fn add(client: &Client, args: &AddArgs) -> Result<(), CommandError> {
     let request = pb::MemberAddRequest { peer_ur_ls: args.peer_urls.clone(), is_learner: args.learner };
     let reply: pb::MemberAddResponse = client.change("/etcdserverpb.Cluster/MemberAdd", request).await?;
-    let id = reply.member.unwrap_or_default().id;
-    print_change(id, if args.learner { "added as learner to" } else { "added to" }, reply.header)?;
+    let added = reply.member.unwrap_or_default();
+    let id = added.id;
 
     let mut initial_cluster = Vec::new();
     for member in &reply.members {
         let name = if member.id == id { &args.name } else { &member.name };
         initial_cluster.extend(member.peer_ur_ls.iter().map(|url| format!("{name}={url}")));
     }
-    print("")?;
-    for (variable, value) in [
+    let variables = [
         ("ETCD_NAME", args.name.as_str()),
         ("ETCD_INITIAL_CLUSTER", &initial_cluster.join(",")),
         ("ETCD_INITIAL_ADVERTISE_PEER_URLS", &args.peer_urls.join(",")),
         ("ETCD_INITIAL_CLUSTER_STATE", "existing"),
-    ] {
-        print(format_args!("{variable}={}", go_text::quoted(value.as_bytes())))?;
-    }
+    ];
+
+    let heading = change_line(id, if args.learner { "added as learner to" } else { "added to" }, reply.header);
+    let lines = variables.map(|(variable, value)| format!("{variable}={}", go_text::quoted(value.as_bytes())));
+    let members = Value::from_iter(reply.members.iter().map(etcdctl_json::member));
+    print_reply(
+        format_args!("{heading}\n\n{}", lines.join("\n")),
+        &json!({"id": format!("{id:x}"), "variables": Value::from_iter(variables)}),
+        &etcdctl_json::reply(reply.header, json!({"member": etcdctl_json::member(&added), "members": members})),
+    )?;
 
     if !args.learner && reply.members.iter().filter(|member| !member.is_learner).count() == 2 {
         note("the quorum now needs the new member: start it");
@@ -190,6 +238,19 @@ async fn add(client: &Client, args: &AddArgs) -> Result<(), CommandError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_word_means_one_member_or_is_refused() {
+        let members = [(0xa1, "db"), (0xa2, "a1"), (0xa3, ""), (0xa4, "twin"), (0xa5, "twin"), (0xa6, "a6")];
+        let members = members.map(|(id, name)| pb::Member { id, name: name.to_owned(), ..pb::Member::default() });
+        for (word, id) in [("db", 0xa1), ("0a1", 0xa1), ("A3", 0xa3), ("a6", 0xa6), ("ff", 0xff)] {
+            assert_eq!(id_among(&members, word).ok(), Some(id), "{word}");
+        }
+        for (word, part) in [("a1", "0a1 (db), 0a2 (a1)"), ("twin", "several"), ("", "no member"), ("m9", "no member")]
+        {
+            assert!(id_among(&members, word).is_err_and(|why| why.to_string().contains(part)), "{word}");
+        }
+    }
 
     #[test]
     fn only_a_peer_url_that_etcd_can_parse_is_sent() {

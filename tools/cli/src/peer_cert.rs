@@ -8,7 +8,9 @@ use rustls::client::verify_server_name;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
+use serde_json::json;
 
+use crate::console::conclude;
 use crate::error::CommandError;
 
 /// Nothing renews the certificate, and its expiry would stop the cluster.
@@ -36,15 +38,16 @@ fn host(text: &str) -> Result<ServerName<'static>, NoHost> {
     ServerName::try_from(text.to_owned()).map_err(|_| NoHost)
 }
 
-/// Returns the summary line.
-pub(super) fn run(args: &PeerCertArgs) -> Result<String, CommandError> {
+pub(super) fn run(args: &PeerCertArgs) -> Result<(), CommandError> {
     let [cert, key] = ["cert.pem", "key.pem"].map(|name| args.dir.join(name));
     let failed = |why: &dyn std::fmt::Display| CommandError::Failed(format!("{}: {why}", cert.display()));
+    let json = |result: &str| json!({"result": result, "cert": cert.to_string_lossy(), "key": key.to_string_lossy()});
     if !cert.exists() {
         let hosts = args.hosts.iter().map(|host| host.to_str().into_owned()).collect();
         let wanted = SelfSigned { hosts, validity_days: VALIDITY_DAYS };
         wanted.create(&cert, &key).map_err(|error| failed(&error))?;
-        return Ok(format!("created {} and {}", cert.display(), key.display()));
+        conclude(format!("created {} and {}", cert.display(), key.display()), &json("created"));
+        return Ok(());
     }
 
     if !key.exists() {
@@ -58,5 +61,6 @@ pub(super) fn run(args: &PeerCertArgs) -> Result<String, CommandError> {
             "it is not for {host}; delete it, repeat the command, and give all members the new files"
         )));
     }
-    Ok(format!("kept {}", cert.display()))
+    conclude(format!("kept {}", cert.display()), &json("kept"));
+    Ok(())
 }

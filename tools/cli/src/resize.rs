@@ -8,11 +8,12 @@ use clap::Args;
 use objects::escaped_line;
 use rpc_members::{Login, PeerTrust, Resize};
 use rpc_net::edge::member_url::{InitialCluster, InitialClusterError, MemberUrl, parse_initial_cluster};
+use serde_json::json;
 use text::duration;
 
 use crate::arguments::WithSources;
 use crate::client::{self, LoginFlags};
-use crate::console::confirm;
+use crate::console::{conclude, confirm, summarize};
 use crate::error::CommandError;
 
 const AFTER_HELP: &str = "Run the command before you start new servers with --rejoin, and before you stop the servers to remove. A new member becomes
@@ -46,7 +47,8 @@ pub(super) struct ResizeArgs {
     #[command(flatten)]
     login: WithSources<LoginFlags>,
     /// How long to try
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "1m")]
+    #[arg(long, visible_alias = "command-timeout", value_name = "DURATION")]
+    #[arg(value_parser = duration::parse, default_value = "1m")]
     timeout: Duration,
     /// Do not ask before a voter is removed
     #[arg(short, long)]
@@ -82,8 +84,14 @@ fn login(flags: &WithSources<LoginFlags>) -> Result<Option<Login>, CommandError>
     }
 }
 
+pub(super) fn run(args: &ResizeArgs) -> Result<(), CommandError> {
+    let summary = resize(args)?;
+    conclude(&summary, &json!({"result": summary}));
+    Ok(())
+}
+
 /// Prints each change as it is made, and returns the summary line.
-pub(super) fn run(args: &ResizeArgs) -> Result<String, CommandError> {
+fn resize(args: &ResizeArgs) -> Result<String, CommandError> {
     if args.previous.as_ref() == Some(&args.members) {
         return Ok("the list is unchanged, so no member was called".to_owned());
     }
@@ -112,7 +120,7 @@ pub(super) fn run(args: &ResizeArgs) -> Result<String, CommandError> {
         let question = format!("Remove {} from the cluster's voters?", escaped_line(voters.join(", ")));
         confirm(&question, "no voter was removed").await.map_err(|refusal| refusal.to_string())
     };
-    Ok(client::runtime()?.block_on(resize.run(|line| println!("{line}"), ask))?)
+    Ok(client::runtime()?.block_on(resize.run(|line| summarize(line.to_string()), ask))?)
 }
 
 #[cfg(test)]

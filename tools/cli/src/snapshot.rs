@@ -13,7 +13,7 @@ use crate::backup::age;
 use crate::backup::bump::Bump;
 use crate::backup::restore::RESTART_CONTROLLERS;
 use crate::client::Connection;
-use crate::console::summarize;
+use crate::console::{conclude_with_figures, print_json_text, prints_json, summarize};
 use crate::download;
 use crate::error::CommandError;
 use crate::etcd_wal::{self, WalFlags};
@@ -42,9 +42,6 @@ enum SnapshotCommand {
     Status {
         /// Snapshot
         file: PathBuf,
-        /// Output format
-        #[arg(short, long, value_name = "FORMAT", value_parser = ["simple", "json"], default_value = "simple")]
-        write_out: String,
     },
     /// Create a data directory from FILE
     Restore(Box<RestoreArgs>),
@@ -80,11 +77,11 @@ struct RestoreArgs {
 pub(super) fn run(args: &SnapshotArgs) -> Result<(), CommandError> {
     match &args.command {
         SnapshotCommand::Save(save_args) => save(save_args, &args.connection),
-        SnapshotCommand::Status { file, write_out } => status(file, write_out == "json").map(summarize),
+        SnapshotCommand::Status { file } => status(file),
         SnapshotCommand::Restore(args) => {
             let named = || PathBuf::from(format!("{}.sternpost", args.member.name));
             restore(&args.file, &crate::new_directory::target_dir(&args.data_dir.clone().unwrap_or_else(named)), args)
-                .map(summarize)
+                .map(conclude_with_figures)
         }
     }
 }
@@ -92,15 +89,20 @@ pub(super) fn run(args: &SnapshotArgs) -> Result<(), CommandError> {
 fn save(args: &download::SaveArgs, connection: &Connection) -> Result<(), CommandError> {
     let begun = Instant::now();
     if let Some(info) = download::snapshot(connection, args)? {
-        summarize(format!("saved {} seconds={:.1}", line(&info), begun.elapsed().as_secs_f64()));
+        conclude_with_figures(format!("saved {} seconds={:.1}", line(&info), begun.elapsed().as_secs_f64()));
     }
     Ok(())
 }
 
-fn status(file: &Path, json: bool) -> Result<String, CommandError> {
+fn status(file: &Path) -> Result<(), CommandError> {
     let snapshot = SnapshotFile::open(&RealFs, file, false)?;
     let info = snapshot.info();
-    Ok(if json { as_json(info) } else { line(info) })
+    if prints_json() {
+        drop(print_json_text(as_json(info)));
+    } else {
+        summarize(line(info));
+    }
+    Ok(())
 }
 
 fn restore(file: &Path, dir: &Path, args: &RestoreArgs) -> Result<String, CommandError> {

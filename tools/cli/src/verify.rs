@@ -7,6 +7,7 @@ use clap::Args;
 use storage::shell::quoted_path;
 use storage::{Environment, Error, Options};
 
+use crate::console::conclude_with_figures;
 use crate::error::CommandError;
 
 /// The most losses that are listed individually.
@@ -111,6 +112,6 @@ fn salvage(dir: &Path, out: &Path, args: &VerifyArgs) -> Result<String, CommandE
     if report.lost.is_empty() {
         return Ok(line);
     }
-    println!("{line}");
+    conclude_with_figures(line);
     Err(format!("not everything came along to {}: see above", out.display()).into())
 }

@@ -1,15 +1,16 @@
 //! `sternpost backup check`: reads every object, restores into a temporary store, and compares.
 
-use std::io::{Write, stdout};
 use std::time::Duration;
 
 use archive::{Catalog, Moment, Reader, TimelineCheck, TimelineId, TimelineObjects};
 use clap::Args;
+use serde_json::json;
 use text::duration;
 use tools_history_client::when::{self, When};
 
 use super::source::{BackupSource, ProgressLines, TIMELINE_HELP, explain};
 use super::{BucketArgs, age, moment, now_ms, size, with_forms};
+use crate::console::conclude;
 use crate::error::CommandError;
 
 const SINCE: &str = "Check only what a restore of this time or a later one needs";
@@ -30,7 +31,7 @@ pub(crate) struct CheckArgs {
     max_age: Duration,
 }
 
-pub(super) fn run(args: &CheckArgs) -> Result<String, CommandError> {
+pub(super) fn run(args: &CheckArgs) -> Result<(), CommandError> {
     let source = args.bucket.open()?;
     let since_ms = match args.since.map(moment).transpose()? {
         None => 0,
@@ -41,7 +42,8 @@ pub(super) fn run(args: &CheckArgs) -> Result<String, CommandError> {
 
     for _ in 0..ATTEMPTS_MAX {
         if let Some(verdict) = attempt(&source, args.line, since_ms, args.max_age)? {
-            return Ok(verdict);
+            conclude(verdict, &json!({"result": "sound"}));
+            return Ok(());
         }
     }
     Err("the server prunes the backup faster than it can be checked; raise its --backup-keep".into())
@@ -61,7 +63,7 @@ fn attempt(
         catalog.ownership.is_current(timeline.id) && chosen.is_none_or(|id| id == timeline.id)
     };
     faults.extend(catalog.timelines().filter(is_checked).filter_map(|timeline| staleness(timeline, max_age)));
-    print_rows(faults.iter().map(|fault| format!("FAULT {fault}")));
+    print_faults(&faults);
 
     let is_needed = |timeline: &&TimelineObjects| match chosen {
         Some(chosen) => chosen == timeline.id,
@@ -125,11 +127,22 @@ fn check_timeline(
     let (temporary, data) = checked.restore_bytes;
     let need = restored
         .map(|_| format!("  a restore needs {} for the data, and about {} meanwhile", size(data), size(temporary)));
-    print_rows(report.faults.iter().map(|fault| format!("FAULT {fault}")).chain([summary]).chain(need));
+    print_faults(&report.faults);
+    let json = json!({
+    "timeline": timeline.id.to_string(),
+    "objects": timeline.objects.len(),
+    "compared_full_snapshots": report.compared_fulls,
+    "restored_keys": report.restored.map(|(_, keys)| keys),
+    "data_bytes": data,
+    "temporary_bytes": temporary,
+    });
+    conclude(Vec::from_iter([summary].into_iter().chain(need)).join("\n"), &json);
     Ok(checked)
 }
 
 /// A closed pipe must not hide the verdict, which is the exit code.
-fn print_rows(rows: impl Iterator<Item = String>) {
-    rows.for_each(|row| drop(writeln!(stdout(), "{row}")));
+fn print_faults(faults: &[String]) {
+    for fault in faults {
+        conclude(format!("FAULT {fault}"), &json!({"fault": fault}));
+    }
 }

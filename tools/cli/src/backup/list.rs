@@ -1,23 +1,46 @@
 //! `sternpost backup list`: what can be restored, from the names of the objects. It needs no key.
 
-use archive::{Catalog, StoredObject, TimelineObjects};
+use archive::{Catalog, Point, StoredObject, TimelineObjects};
+use serde_json::{Value, json};
 
 use super::size;
 use super::source::{BackupSource, explain};
-use crate::console::{counted, summarize};
+use crate::console::{conclude, counted, prints_json};
 use crate::error::CommandError;
 
-pub(super) fn run(source: &BackupSource) -> Result<String, CommandError> {
+pub(super) fn run(source: &BackupSource) -> Result<(), CommandError> {
     let catalog = source.bucket.complete(source.catalog()?, 0).map_err(explain)?;
-    let timelines = catalog
-        .timelines()
-        .filter(|timeline| !timeline.objects.is_empty())
-        .map(|timeline| describe(source, &catalog, timeline));
-    let listing = timelines.collect::<Result<Vec<_>, _>>()?.join("\n\n");
-    let Some(fault) = catalog.owner_fault() else { return Ok(listing) };
+    let mut texts = Vec::new();
+    let mut objects = Vec::new();
+    for timeline in catalog.timelines().filter(|timeline| !timeline.objects.is_empty()) {
+        if prints_json() {
+            objects.push(timeline_json(source, &catalog, timeline)?);
+        } else {
+            texts.push(describe(source, &catalog, timeline)?);
+        }
+    }
 
-    summarize(listing);
-    Err(fault.to_string().into())
+    conclude(texts.join("\n\n"), &json!({"timelines": objects}));
+    catalog.owner_fault().map_or(Ok(()), |fault| Err(fault.to_string().into()))
+}
+
+fn timeline_json(source: &BackupSource, catalog: &Catalog, timeline: &TimelineObjects) -> Result<Value, CommandError> {
+    let point = |point: Point| json!({"revision": point.revision.0, "time_ms": point.time_ms});
+    let between = |from, to| json!({"from": point(from), "to": point(to)});
+    let is_contested = catalog.ownership.is_current(timeline.id) && catalog.conflict().is_some();
+    Ok(json!({
+        "timeline": timeline.id.to_string(),
+        "cluster": source.bucket.origin_of(timeline.id).map_err(explain)?.map(|(cluster, _)| cluster),
+        "is_current": !is_contested && catalog.ownership.admits(timeline.id),
+        "is_contested": is_contested,
+        "restorable": Value::from_iter(timeline.spans().iter().map(|span| between(span.first, span.last))),
+        "holes": Value::from_iter(timeline.holes().iter().map(|hole| between(hole.before, hole.after))),
+        "full_snapshots": Value::from_iter(timeline.fulls().map(|full| point(full.name.end))),
+        "incrementals": timeline.incrementals().count(),
+        "stray_incrementals": timeline.stray_incrementals().count(),
+        "unencrypted_objects": timeline.objects.iter().filter(|object| !object.name.is_encrypted).count(),
+        "bytes": timeline.objects.iter().map(|object| object.bytes).sum::<u64>(),
+    }))
 }
 
 fn describe(source: &BackupSource, catalog: &Catalog, timeline: &TimelineObjects) -> Result<String, CommandError> {

@@ -22,6 +22,7 @@ use tools_history_client::pb;
 use tools_history_client::when::{self, When};
 
 use crate::client::{self, Connection};
+use crate::console::conclude_with_figures;
 use crate::error::CommandError;
 use source::{BackupSource, SourceFlags};
 
@@ -69,14 +70,14 @@ impl BucketArgs {
     }
 }
 
-pub(super) fn run(command: &BackupCommand) -> Result<String, CommandError> {
+pub(super) fn run(command: &BackupCommand) -> Result<(), CommandError> {
     match command {
         BackupCommand::List(bucket) => list::run(&bucket.open()?),
         BackupCommand::Check(args) => check::run(args),
-        BackupCommand::Restore(args) => restore::run(args),
-        BackupCommand::Now(args) => upload_now(args),
+        BackupCommand::Restore(args) => restore::run(args).map(conclude_with_figures),
+        BackupCommand::Now(args) => upload_now(args).map(conclude_with_figures),
         BackupCommand::Prune(args) => prune::run(args),
-        BackupCommand::HandOver(args) => hand_over::run(args),
+        BackupCommand::HandOver(args) => hand_over::run(args).map(conclude_with_figures),
     }
 }
 

@@ -2,9 +2,11 @@
 
 use archive::{ArchiveError, Bucket, Catalog, Moment, Pruning, PruningOutcome, Retention, TimelineId};
 use clap::Args;
+use serde_json::json;
 use tools_history_client::when::{self, When};
 
 use super::{BucketArgs, moment, now_ms, source, with_forms};
+use crate::console::{conclude, conclude_with_figures};
 use crate::error::CommandError;
 
 const MANUAL: &str = "see docs/operate/backup.md#versioning-and-locks";
@@ -24,7 +26,7 @@ pub(crate) struct PruneArgs {
     dry_run: bool,
 }
 
-pub(super) fn run(args: &PruneArgs) -> Result<String, CommandError> {
+pub(super) fn run(args: &PruneArgs) -> Result<(), CommandError> {
     let source = args.bucket.open()?;
     let before_ms = match moment(args.before)? {
         Moment::Newest => u64::MAX,
@@ -36,14 +38,16 @@ pub(super) fn run(args: &PruneArgs) -> Result<String, CommandError> {
     if args.dry_run {
         let needless = pruning.needless(&source.bucket.complete(catalog, 0).map_err(source::explain)?);
         let paths = needless.iter().map(|object| object.name.path() + "\n").collect::<String>();
-        return Ok(format!("{paths}dry run: would remove {} objects", needless.len()));
+        let json = json!({"result": "dry run", "objects": needless.len(), "paths": Vec::from_iter(paths.lines())});
+        conclude(format!("{paths}dry run: would remove {} objects", needless.len()), &json);
+        return Ok(());
     }
 
     let retention = retention(&source.bucket, &catalog, &pruning).map_err(source::explain)?;
     let PruningOutcome { report, refusal, .. } =
         pruning.carry_out_past_locks(&source.bucket, &catalog, now_ms()).map_err(source::explain)?;
     let pruned = format!("pruned objects={} bytes={}", report.objects, report.bytes);
-    match (refusal, retention) {
+    let outcome = match (refusal, retention) {
         (Some(refusal), _) => Err(format!("{pruned}, but other objects are locked or may not be deleted: {refusal}").into()),
         (None, Retention::None) => Ok(pruned),
         (None, Retention::LockedVersion(until_ms)) if until_ms > now_ms() => Err(format!(
@@ -56,7 +60,8 @@ pub(super) fn run(args: &PruneArgs) -> Result<String, CommandError> {
             );
             Ok(pruned)
         }
-    }
+    };
+    outcome.map(conclude_with_figures)
 }
 
 /// The retention of the newest object that will be deleted, whose lock ends last.

@@ -211,7 +211,7 @@ impl Target {
             starting = self.held_by_start() => Err(starting),
             () = tokio::time::sleep(timeout) => Err(DialFailure::Other(format!(
                 "no answer within {} seconds: see whether the server runs there, and has finished its start",
-                timeout.as_secs()
+                timeout.as_secs_f64()
             ))),
         }
     }
@@ -249,7 +249,7 @@ impl Target {
             let target = target.clone();
             async move { target.open(HTTP2).await.map(TokioIo::new).map_err(BoxError::from) }
         });
-        let endpoint = Endpoint::from(self.uri.clone()).connect_timeout(PING_TIMEOUT);
+        let endpoint = Endpoint::from(self.uri.clone()).connect_timeout(PING_TIMEOUT.max(super::timeouts::dial()));
         let endpoint = endpoint.http2_keep_alive_interval(PING_TIMEOUT).keep_alive_timeout(PING_TIMEOUT);
         endpoint.connect_with_connector(connector).await
     }

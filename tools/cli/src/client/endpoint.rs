@@ -14,17 +14,14 @@ use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::Channel;
 use tools_history_client::{ApiClient, ClientError};
+use tower::{BoxError, ServiceExt, service_fn};
 
-use super::Connection;
 use super::advice::with_flags;
 use super::dial::{Target, innermost};
 use super::starting_member::AWAIT_START;
+use super::{Connection, timeouts};
 use crate::error::CommandError;
 
-/// The time that each endpoint gets for its first answer.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The part of that time for which a lone endpoint may refuse connections: a script may have just started its server.
-const START_TIMEOUT: Duration = Duration::from_secs(2);
 /// After this much silence, the next endpoint is probed too: a member that hangs must not use up a short lease.
 const HEAD_START: Duration = Duration::from_secs(1);
 
@@ -39,12 +36,13 @@ pub(super) async fn connect(
     connection: &Connection,
     failed: Option<&str>,
 ) -> Result<(ApiClient, ChosenEndpoint), CommandError> {
+    connection.timeouts.adopt();
     let mut targets = connection.targets()?;
     try_last(&mut targets, failed);
     let login = connection.login.request()?;
     let token = connection.token()?;
     if let [only] = targets.as_mut_slice() {
-        only.wait_for_start(START_TIMEOUT);
+        only.wait_for_start(timeouts::start());
     }
 
     if let Some(login) = login {
@@ -57,9 +55,21 @@ pub(super) async fn connect(
 
     let chosen = choose(targets).await;
     let (channel, endpoint) = chosen.map_err(|error| with_flags(&error.to_string(), &connection.repeated()))?;
-    let mut client = ApiClient::new(channel);
+    let mut client = with_deadline(channel);
     client.token = token;
     Ok((client, endpoint))
+}
+
+/// Applies `--command-timeout` to every call. A stream may last longer, once it has begun.
+fn with_deadline(channel: Channel) -> ApiClient {
+    let Some(limit) = timeouts::command() else { return ApiClient::new(channel) };
+    ApiClient::new(service_fn(move |request: http::Request<tonic::body::Body>| {
+        let call = channel.clone().oneshot(request);
+        async move {
+            let answer = timeout(limit, call).await.map_err(|_| status::no_answer(limit))?;
+            answer.map_err(BoxError::from)
+        }
+    }))
 }
 
 /// Logs in at an endpoint that still runs afterwards. The check of a password takes most of a short command's time, and
@@ -70,7 +80,7 @@ async fn log_in(
 ) -> Result<(ApiClient, ChosenEndpoint), CommandError> {
     loop {
         let (channel, endpoint) = choose(targets.clone()).await?;
-        let mut client = ApiClient::new(channel);
+        let mut client = with_deadline(channel);
         let outcome = client.log_in(login.clone()).await;
 
         targets.retain(|target| target.name != endpoint.name);
@@ -89,7 +99,7 @@ async fn log_in(
 
 async fn has_stopped(client: &ApiClient) -> bool {
     let call = client.call("/etcdserverpb.Maintenance/Status", StatusRequest {});
-    let answer: Result<StatusResponse, Status> = super::within(CONNECT_TIMEOUT, call).await;
+    let answer: Result<StatusResponse, Status> = super::within(timeouts::dial(), call).await;
     answer.is_err_and(|refusal| refusal.source().is_some() || status::is_stopped(&refusal))
 }
 
@@ -102,7 +112,7 @@ async fn choose(targets: Vec<Target>) -> Result<(Channel, ChosenEndpoint), Comma
     let mut passed_over = BTreeMap::new();
     loop {
         if let Some((index, target)) = untried.next() {
-            probes.push(async move { (index, target.probe(CONNECT_TIMEOUT).await, target.name) });
+            probes.push(async move { (index, target.probe(timeouts::dial()).await, target.name) });
         }
         let Ok(probed) = timeout(HEAD_START, probes.next()).await else { continue };
         let Some((index, answer, name)) = probed else { break };
@@ -132,7 +142,7 @@ async fn choose(targets: Vec<Target>) -> Result<(Channel, ChosenEndpoint), Comma
 async fn is_learner_of_etcd(channel: Channel) -> bool {
     let client = ApiClient::new(channel);
     let call = client.call("/etcdserverpb.Cluster/MemberList", MemberListRequest::default());
-    let answer: Result<MemberListResponse, Status> = super::within(CONNECT_TIMEOUT, call).await;
+    let answer: Result<MemberListResponse, Status> = super::within(timeouts::dial(), call).await;
     answer.is_err_and(|refusal| status::is_learner_refusal(&refusal))
 }
 

@@ -8,6 +8,7 @@ use tonic::metadata::AsciiMetadataValue;
 
 use super::dial::{Target, Trust};
 use super::password_prompt;
+use super::timeouts::TimeoutFlags;
 use crate::arguments::{WithSources, spelt};
 use crate::error::CommandError;
 
@@ -37,6 +38,8 @@ pub(crate) struct ConnectionFlags {
     /// A token, in place of --user
     #[arg(long, env = "ETCDCTL_AUTH_JWT_TOKEN", hide_env_values = true, value_name = "TOKEN", help_heading = HEADING)]
     auth_jwt_token: Option<String>,
+    #[command(flatten)]
+    pub(crate) timeouts: TimeoutFlags,
     // Known only to be refused: a command that ignored it would talk to another server than etcdctl does.
     #[arg(long, env = "ETCDCTL_DISCOVERY_SRV", value_name = "DOMAIN", hide = true)]
     discovery_srv: Option<String>,

@@ -8,6 +8,7 @@ mod handshake_failure;
 mod password_prompt;
 mod resumption;
 mod starting_member;
+pub(crate) mod timeouts;
 
 use std::ops::Deref;
 use std::path::Path;
@@ -29,11 +30,10 @@ use crate::error::{CommandError, note};
 use endpoint::ChosenEndpoint;
 
 pub(crate) use dial::{DialFailure, Target};
-pub(crate) use endpoint::CONNECT_TIMEOUT;
 pub(crate) use flags::{Connection, HEADING, LoginFlags};
 pub(crate) use resumption::Resumption;
 
-/// A call fails after this long without its reply.
+/// By default, a call fails after this long without its reply.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same for a cheap call that a command repeats, and can take to another member.
 const POLL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -44,7 +44,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(250);
 /// A restarted server gives each lease its TTL again, which may be 2 s. `lease keep-alive` must be back by then.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The connection of one command. It also has the calls of `ApiClient`, which have no deadline.
+/// The connection of one command. It also has the calls of `ApiClient`, whose only deadline is the user's.
 pub(crate) struct Client {
     pub(crate) calls: ApiClient,
     connection: Connection,
@@ -77,12 +77,12 @@ pub(crate) fn run<T>(
 
 /// Fails a call that takes too long.
 pub(crate) async fn in_time<R>(call: impl Future<Output = Result<R, Status>>) -> Result<R, Status> {
-    within(ANSWER_TIMEOUT, call).await
+    within(timeouts::command().unwrap_or(ANSWER_TIMEOUT), call).await
 }
 
 /// Like `in_time`, for a cheap call that is repeated.
 pub(crate) async fn promptly<R>(call: impl Future<Output = Result<R, Status>>) -> Result<R, Status> {
-    within(POLL_TIMEOUT, call).await
+    within(timeouts::command().unwrap_or(POLL_TIMEOUT), call).await
 }
 
 pub(crate) async fn within<R>(limit: Duration, call: impl Future<Output = Result<R, Status>>) -> Result<R, Status> {

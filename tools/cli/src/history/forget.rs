@@ -3,11 +3,12 @@
 use std::io::{IsTerminal, stdin};
 
 use clap::{ArgGroup, Args};
+use serde_json::json;
 use tools_history_client::pb;
 
 use super::HistoryRequest;
 use super::arguments::{KeyChoice, OneKey, ServerFlags};
-use crate::console::{confirm, print};
+use crate::console::{conclude, confirm, print};
 use crate::error::{CommandError, note};
 
 const HELP: &str =
@@ -78,7 +79,8 @@ pub(crate) fn run(args: &ForgetArgs) -> Result<(), CommandError> {
             )
             .into());
         }
-        print(format_args!("{outcome}; no file has an old value of it any more"))?;
+        let json = json!({"had_versions": reply.had_versions, "compacted": reply.compacted, "is_backed_up": reply.is_backed_up});
+conclude(format!("{outcome}; no file has an old value of it any more"), &json);
         below.iter().for_each(|below| note(format_args!("note: {below}")));
         Ok(())
     })

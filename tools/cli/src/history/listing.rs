@@ -11,7 +11,8 @@ use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
 use super::{ChangeView, HistoryRequest, HistoryRun, StatusView, deleted, follow, snapshot};
 use crate::arguments::{Format, WithSources, formats};
 use crate::backup::past::PastFlags;
-use crate::console::{counted, print, print_row};
+use crate::colour::{GREEN, RED, YELLOW, paint};
+use crate::console::{counted, print, print_json_row, print_row};
 use crate::error::CommandError;
 
 const HELP: &str = "The name after \"by\" is a tool, not a person: the field manager that owns the changed fields.
@@ -346,7 +347,7 @@ impl HistoryRun<'_> {
 
     pub(super) fn print_story(&self, story: &ChangeStory, day: &mut Option<String>) -> Result<(), CommandError> {
         if self.question.view.output == Format::Json {
-            return print_row(story.json(self.question.view.show_secrets));
+            return print_json_row(story.json(self.question.view.show_secrets));
         }
         print_date(story.change.moment.unwrap_or_default(), day)?;
         print_row(self.story_text(story))
@@ -354,14 +355,19 @@ impl HistoryRun<'_> {
 
     pub(super) fn story_text(&self, story: &ChangeStory) -> String {
         let key = escaped_line(&story.change.key);
+        let colour = match story.verb {
+            "created" => GREEN,
+            "deleted" | "terminating" => RED,
+            _ => YELLOW,
+        };
         let mut text = if let Some(pb::Moment { revision, time_ms }) = story.change.moment {
             let time = when::spelt(time_ms, "%T").unwrap_or_else(|| "earlier ".to_owned());
             let key = if self.selection.is_one_key() { String::new() } else { key + "  " };
             let generation = story.generation().map(|number| format!("  (generation {number})")).unwrap_or_default();
             let again = if story.change.is_made_again { " (made again)" } else { "" };
-            format!("{time}  rev {revision}  {key}{}{again}{generation}", story.headline())
+            format!("{time}  rev {revision}  {key}{}{again}{generation}", paint(colour, &story.headline()))
         } else {
-            format!("{}   {key}", story.verb)
+            format!("{}   {key}", paint(colour, story.verb))
         };
 
         let fields = match story.changes.fields.as_slice() {
@@ -370,8 +376,17 @@ impl HistoryRun<'_> {
             }
             fields => self.field_lines(fields, || story.is_of_secret()),
         };
-        text.extend(fields.iter().flat_map(|line| ["\n", line]));
+        text.extend(fields.iter().map(|line| format!("\n{}", coloured_field(line))));
         text
+    }
+}
+
+/// Colours the lines of a unified diff, which are indented further than those that name a field.
+fn coloured_field(line: &str) -> String {
+    match line.strip_prefix("            ").and_then(|rest| rest.chars().next()) {
+        Some('+') => paint(GREEN, line),
+        Some('-') => paint(RED, line),
+        _ => line.to_owned(),
     }
 }
 

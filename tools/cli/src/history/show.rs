@@ -10,7 +10,7 @@ use super::HistoryRequest;
 use super::arguments::{OneKey, ServerFlags, after_help};
 use crate::arguments::{Format, WithSources, formats};
 use crate::backup::past::PastFlags;
-use crate::console::{print, write};
+use crate::console::{print, print_json_text, write};
 use crate::error::CommandError;
 
 const HELP: &str = "`sternpost show ... -o yaml | kubectl replace -f -` puts an object back through admission.
@@ -52,7 +52,7 @@ pub(crate) fn run(args: &ShowArgs) -> Result<(), CommandError> {
             eprintln!("{heading}");
         }
         match args.output {
-            Format::Json => print(escaped_json(&value.json(), true)),
+            Format::Json => print_json_text(escaped_json(&value.json(), true)),
             Format::Raw if stdout().is_terminal() => print(escaped_text(&found.value)),
             Format::Raw => write(&found.value),
             Format::Text if value.object().is_none() => print(format_args!("{heading}\n{}", value.text())),

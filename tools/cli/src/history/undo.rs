@@ -4,7 +4,8 @@ use std::fmt::Display;
 use std::io::{Write, stderr};
 
 use clap::{ArgGroup, Args};
-use objects::escaped_line;
+use objects::{escaped_json, escaped_line};
+use serde_json::json;
 use tools_history_client::when::{self, When};
 use tools_history_client::{
     ClientError, LastChangeKind, LeasedKeys, Relapse, RevisionSet, SuggestedRetry, UndoCheck, UndoKind, UndoPlan,
@@ -16,7 +17,9 @@ use super::undo_request::{SEVERAL_KEYS, UndoRequest, Undoable};
 use super::{ChangeView, HistoryRequest, HistoryRun, patch, snapshot};
 use crate::arguments::{Format, WithSources, formats, unambiguous_moment};
 use crate::backup::past::PastFlags;
-use crate::console::{self, confirm, counted, print, print_row, summarize};
+use crate::console::{
+    self, conclude, confirm, counted, print, print_json, print_json_row, print_row, prints_json, summarize,
+};
 use crate::error::{CommandError, note};
 use crate::interruption::CaughtSignals;
 use crate::progress::ProgressLine;
@@ -94,7 +97,7 @@ pub(crate) struct UndoArgs {
     #[arg(long)]
     dry_run: bool,
     /// With patch, write nothing, and print kubectl commands
-    #[arg(short, long, value_name = "FORMAT", value_parser = formats(&["text", "patch"]), default_value = "text")]
+    #[arg(short, long, value_name = "FORMAT", value_parser = formats(&["text", "json", "patch"]), default_value = "text")]
     output: Format,
     /// Do not ask
     #[arg(short, long)]
@@ -154,7 +157,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
 
         let mut plan = make_plan(&inquiry, scope).await?;
         let is_planned_in_the_past = args.until.is_some() && writes_living;
-        let may_wait = args.output == Format::Text && !args.dry_run && !args.no_wait && !is_planned_in_the_past;
+        let may_wait = args.output != Format::Patch && !args.dry_run && !args.no_wait && !is_planned_in_the_past;
         if may_wait && plan.stopping(&scope.selection).next().is_some() {
             await_deletions(&inquiry, scope, &plan).await?;
             scope.now = inquiry.now().await?;
@@ -181,13 +184,14 @@ async fn carry_out(
         let is_back = failures.is_empty() && (plan.is_complete() || has_snapshot_state);
         // The error has the first key of each kind, with its reason.
         let has_further_keys = plan.lost.len() > 1 || plan.withheld_keys().count() > 1;
-        if args.output == Format::Text && (is_back || has_further_keys || plan.spared_keys().next().is_some()) {
+        if args.output != Format::Patch && (is_back || has_further_keys || plan.spared_keys().next().is_some()) {
             print_remarks(inquiry, &plan)?;
         }
         print_commands(inquiry, FURTHER, &plan.further);
         if is_back {
             let why = if has_snapshot_state { "the store has these keys of the snapshot" } else { NONE_LEFT };
             note(format_args!("nothing to write: {why}"));
+            print_json_row(json!({"result": "nothing to write", "keys": 0}))?;
             return Ok(());
         }
         let reasons = why_nothing(inquiry, scope, &plan).await?;
@@ -204,6 +208,7 @@ async fn carry_out(
         print_plan(inquiry, &plan).await?;
         if args.dry_run {
             print(format_args!("dry run: would write {}", keys(plan.key_count())))?;
+            print_json_row(json!({"result": "dry run", "keys": plan.key_count()}))?;
         } else {
             failures.extend(execute(inquiry, args, &request.flags, &mut plan).await?);
             if let Some((opening, commands)) = plan.steps_after_stop(&scope.selection) {
@@ -283,7 +288,7 @@ async fn verify(inquiry: &HistoryRun<'_>, plan: &UndoPlan, check: UndoCheck<'_>)
         }
     };
     for relapse in &relapses {
-        summarize(format!("not held  {relapse}"));
+        conclude(format!("not held  {relapse}"), &json!({"not_held": relapse.to_string()}));
     }
     if relapses.is_empty() {
         drop(writeln!(stderr(), "checked {objects}: not overwritten within {seconds} s"));
@@ -330,7 +335,8 @@ async fn write(
 
     let error = match outcome {
         Some(Ok(revision)) => {
-            summarize(format!("wrote {}, revision {revision}", keys(plan.written_count())));
+            let json = json!({"result": "wrote", "keys": plan.written_count(), "revision": revision});
+            conclude(format!("wrote {}, revision {revision}", keys(plan.written_count())), &json);
             return Ok(());
         }
         Some(Err(error)) => error,
@@ -415,6 +421,8 @@ async fn why_nothing(
 /// The warnings come last, next to the question.
 async fn print_plan(inquiry: &HistoryRun<'_>, plan: &UndoPlan) -> Result<(), CommandError> {
     plan.each_step(inquiry.client, |action| {
+        let json = json!({"action": if action.deletes() { "delete" } else { "put" }, "key": escaped_line(&action.key)});
+        print_json_row(escaped_json(&json, false))?;
         print_row(action.line())?;
         inquiry.field_lines(&action.fields(), || action.is_secret()).iter().try_for_each(print_row)
     })
@@ -432,6 +440,14 @@ fn print_remarks(inquiry: &HistoryRun<'_>, plan: &UndoPlan) -> Result<(), Comman
     } else {
         plan.left_out_lines(&inquiry.selection)
     };
+    if prints_json() {
+        print_json(&json!({
+            "left_out": left_out,
+            "spared": Vec::from_iter(plan.spared_keys().map(|line| line.to_string())),
+            "withheld": Vec::from_iter(plan.withheld_keys().map(|line| line.to_string())),
+            "lost": Vec::from_iter(plan.lost_keys().map(|line| line.to_string())),
+        }))?;
+    }
     left_out.iter().try_for_each(|line| print(format_args!("left out  {line}")))?;
     plan.spared_keys().try_for_each(|line| print_row(format_args!("spared    {line}")))?;
     plan.withheld_keys().try_for_each(|line| print_row(format_args!("withheld  {line}")))?;

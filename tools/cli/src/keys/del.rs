@@ -5,19 +5,24 @@ use std::io::{IsTerminal, stdin};
 use bytes::Bytes;
 use clap::{Args, value_parser};
 use objects::escaped_line;
-use rpc_wire::pb::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, RangeRequest, RangeResponse};
+use rpc_wire::pb::etcdserverpb::{
+    DeleteRangeRequest, DeleteRangeResponse, RangeRequest, RangeResponse, ResponseHeader,
+};
 use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::status;
+use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::KeyFlags;
+use super::json::KeyJson;
 use super::output::KeyPrinter;
 use super::pages::RangePages;
 use super::range::{RangeArgs, WireRange, successor};
 use super::undo_hint::{self, DeletionSpan};
 use crate::client::{self, Client};
-use crate::console::{confirm, counted};
+use crate::console::{self, OutputStyle, confirm, counted};
 use crate::error::{CommandError, note};
+use crate::etcdctl_json;
 use crate::progress::ProgressLine;
 
 /// The keys of one batch are listed in one reply.
@@ -65,6 +70,8 @@ struct DeletedKeys {
     /// The revision of the first list of keys. A batch whose answer is lost was deleted after it.
     listed_at: Option<i64>,
     previous: Vec<KeyValue>,
+    /// That of the last reply.
+    header: Option<ResponseHeader>,
 }
 
 impl DeletedKeys {
@@ -121,13 +128,23 @@ pub(crate) fn run(args: &DelArgs) -> Result<(), CommandError> {
 async fn dry_run(client: &mut Client, keys: &WireRange, prev_kv: bool) -> Result<(), CommandError> {
     let first = client.read(RangeRequest { limit: NAMED_KEYS_MAX, keys_only: true, ..keys.request() }).await?;
     let mut printer = KeyPrinter::new();
-    printer.line(first.count.to_string())?;
+    let mut would_delete = DeletedKeys { count: first.count, header: first.header, ..DeletedKeys::default() };
+    if !console::prints_json() {
+        printer.line(first.count.to_string())?;
+    }
     if prev_kv {
         let revision = first.header.unwrap_or_default().revision;
         let mut pages = RangePages::new(RangeRequest { revision, ..keys.request() });
         while let Some(page) = pages.next(client).await? {
-            page.iter().try_for_each(|stored| printer.key_and_value(stored))?;
+            if console::prints_json() {
+                would_delete.previous.extend(page);
+            } else {
+                page.iter().try_for_each(|stored| printer.key_and_value(stored))?;
+            }
         }
+    }
+    if console::prints_json() {
+        print(&would_delete)?;
     }
     printer.flush()?;
 
@@ -196,6 +213,7 @@ async fn delete(
         deleted.last_revision = answer.header.map(|header| header.revision);
         deleted.first_revision = deleted.first_revision.or(deleted.last_revision);
     }
+    deleted.header = answer.header;
     deleted.count += answer.deleted;
     deleted.previous.extend(answer.prev_kvs);
     Ok(())
@@ -255,7 +273,23 @@ fn end_of_page(page: &RangeResponse) -> Option<Bytes> {
 
 fn print(deleted: &DeletedKeys) -> Result<(), CommandError> {
     let mut printer = KeyPrinter::new();
-    printer.line(deleted.count.to_string())?;
-    deleted.previous.iter().try_for_each(|stored| printer.key_and_value(stored))?;
+    match console::style() {
+        OutputStyle::Text => {
+            printer.line(deleted.count.to_string())?;
+            deleted.previous.iter().try_for_each(|stored| printer.key_and_value(stored))?;
+        }
+        OutputStyle::Json => {
+            let mut object = KeyJson::default();
+            object.insert("deleted", deleted.count);
+            object.insert("revision", deleted.header.unwrap_or_default().revision);
+            object.insert_list("prev_kvs", &deleted.previous);
+            printer.line(object.text())?;
+        }
+        OutputStyle::EtcdctlJson => {
+            let previous = Vec::from_iter(deleted.previous.iter().map(etcdctl_json::key_value));
+            let fields = json!({"deleted": deleted.count, "prev_kvs": previous});
+            printer.line(etcdctl_json::reply(deleted.header, fields).to_string())?;
+        }
+    }
     printer.flush()
 }

@@ -4,6 +4,7 @@ use clap::Args;
 use objects::escaped_line;
 use rpc_wire::pb::etcdserverpb::RangeRequest;
 use rpc_wire::status;
+use serde_json::json;
 
 use super::json::KeyJson;
 use super::output::{KeyPrinter, Shown};
@@ -13,7 +14,9 @@ use super::table::KeyTable;
 use super::{KeyFlags, refused};
 use crate::arguments::{Format, formats, natural};
 use crate::client::{self, Client};
+use crate::console::{self, OutputStyle};
 use crate::error::CommandError;
+use crate::etcdctl_json;
 
 const ORDER: &str = "a range is always printed in the ascending order of its keys";
 
@@ -64,6 +67,11 @@ pub(crate) fn run(args: &GetArgs) -> Result<(), CommandError> {
         return Err(CommandError::Usage("-o raw prints the value of one key; -o json has those of a range".to_owned()));
     }
 
+    let is_for_etcdctl = console::style() == OutputStyle::EtcdctlJson;
+    if is_for_etcdctl && args.print_value_only {
+        return Err(CommandError::Usage("--print-value-only cannot be used with -w json".to_owned()));
+    }
+
     let request = RangeRequest {
         revision: args.rev.unwrap_or_default(),
         limit: args.limit.unwrap_or_default(),
@@ -78,6 +86,8 @@ pub(crate) fn run(args: &GetArgs) -> Result<(), CommandError> {
             print_raw(client, request).await
         } else if request.count_only {
             print_count(client, request).await
+        } else if is_for_etcdctl {
+            print_as_etcdctl(client, request).await
         } else {
             print_keys(client, request, args).await
         }
@@ -95,15 +105,39 @@ async fn print_raw(client: &mut Client, request: RangeRequest) -> Result<(), Com
     printer.flush()
 }
 
-/// A bare number is JSON too, so all formats print the same.
+/// A bare number is JSON too, so only etcdctl's format differs.
 async fn print_count(client: &Client, request: RangeRequest) -> Result<(), CommandError> {
     let revision = request.revision;
     let counted = client.read(request).await.map_err(|refusal| {
         if status::is_compacted(&refusal) { CommandError::Compacted(revision) } else { client.explain(refusal) }
     })?;
 
+    let count = counted.count;
+    console::print_reply(count, &count.into(), &etcdctl_json::reply(counted.header, json!({"count": count})))
+}
+
+/// Prints all pages as one reply, without holding them in memory. A failure leaves it unclosed, so no script takes a part for the whole.
+async fn print_as_etcdctl(client: &mut Client, request: RangeRequest) -> Result<(), CommandError> {
+    let mut pages = RangePages::new(request);
+    let mut page = pages.next(client).await?;
     let mut printer = KeyPrinter::new();
-    printer.line(counted.count.to_string())?;
+    printer.part(format!(r#"{{"header":{}"#, etcdctl_json::header(pages.header)))?;
+
+    let mut printed = 0;
+    while let Some(keys) = page {
+        for stored in &keys {
+            printer.part(if printed == 0 { r#","kvs":["# } else { "," })?;
+            printer.part(etcdctl_json::key_value(stored).to_string())?;
+            printed += 1;
+        }
+        page = pages.next(client).await?;
+    }
+
+    if printed > 0 {
+        let more = if printed < pages.count { r#","more":true"# } else { "" };
+        printer.part(format!(r#"]{more},"count":{}"#, pages.count))?;
+    }
+    printer.line("}")?;
     printer.flush()
 }
 

@@ -39,13 +39,19 @@ impl KeyJson {
         self.0.insert(name, object.text());
     }
 
+    pub(super) fn insert_list(&mut self, name: &'static str, versions: &[KeyValue]) {
+        let objects: Vec<String> =
+            versions.iter().map(|stored| KeyJson::of(stored, Shown::KeysAndValues).text()).collect();
+        self.0.insert(name, format!("[{}]", objects.join(",")));
+    }
+
     pub(super) fn text(&self) -> String {
         let members: Vec<String> = self.0.iter().map(|(name, value)| format!("\"{name}\":{value}")).collect();
         format!("{{{}}}", members.join(","))
     }
 
     /// An escaped key may look like another one, so `key_base64` has its bytes.
-    fn insert_key(&mut self, key: &[u8]) {
+    pub(super) fn insert_key(&mut self, key: &[u8]) {
         if let Ok(text) = str::from_utf8(key) {
             return self.insert("key", text);
         }

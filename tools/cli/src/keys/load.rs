@@ -19,18 +19,20 @@ use rpc_wire::pb::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest
 use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::status;
 use serde_json::error::Category;
+use serde_json::json;
 use tonic::Status;
 use tools_history_client::LeasedKeys;
 
 use super::bump::{self, BumpRefusal, SYSTEM_NAMESPACE};
 use super::cluster_prefixes::ClusterPrefixes;
+use super::json::KeyJson;
 use super::output::KeyPrinter;
 use super::pages::PAGE_BYTES_MAX;
 use super::put::revision_is;
 use super::spool::KeySpool;
 use super::{KeyFlags, file, misplaced};
 use crate::client::{self, Client};
-use crate::console::{confirm, counted, print, summarize};
+use crate::console::{conclude, confirm, counted, print_reply, prints_json};
 use crate::error::{CommandError, note};
 use crate::interruption::CaughtSignals;
 use crate::progress::ProgressLine;
@@ -318,7 +320,8 @@ async fn load(
         compare(client, &mut wanted, args).await?;
     let creations = changes.count - overwrites;
     let kept = wanted.given.count - changes.count;
-    print(format_args!("{creations} to create, {overwrites} to overwrite, {kept} to leave"))?;
+    let plan = json!({"create": creations, "overwrite": overwrites, "leave": kept});
+    print_reply(format_args!("{creations} to create, {overwrites} to overwrite, {kept} to leave"), &plan, &plan)?;
     let must_raise = has_cluster && !args.no_bump && seen.map_or(creates_cluster, |seen| current < seen);
     if leased > 0 && !args.skip_leased {
         return Err(LoadError::Leased(counted(leased, "key")));
@@ -368,7 +371,7 @@ async fn load(
              garbage collector remembers deleted owners, and would delete their ReplicaSets and pods",
         );
     }
-    summarize(format!("wrote {}", counted(*written, "key")));
+    conclude(format!("wrote {}", counted(*written, "key")), &json!({"result": "wrote", "keys": written}));
     Ok(())
 }
 
@@ -391,16 +394,15 @@ async fn compare(client: &mut Client, keys: &mut WantedKeys, args: &LoadArgs) ->
                 continue;
             }
 
-            let key = escaped_line(&wanted.key);
             let exists = found.is_some();
             let KeyValue { mod_revision, lease, .. } = found.unwrap_or_default();
             if exists && args.skip_existing {
-                printer.line(format!("skip      {key}"))?;
+                printer.line(plan_line("skip", &wanted.key, None))?;
             } else if let Some(objection) = leased.objection(wanted.lease, lease) {
-                printer.line(format!("skip      {key}: {objection}"))?;
+                printer.line(plan_line("skip", &wanted.key, Some(objection.to_string())))?;
                 compared.leased += u64::from(!clusters.is_routine(wanted));
             } else {
-                printer.line(format!("{:<10}{key}", if exists { "overwrite" } else { "create" }))?;
+                printer.line(plan_line(if exists { "overwrite" } else { "create" }, &wanted.key, None))?;
                 compared.overwrites += u64::from(exists);
                 compared.creates_cluster |= !exists && wanted.key.ends_with(SYSTEM_NAMESPACE);
                 compared.changes.push(&KeyValue {
@@ -415,6 +417,19 @@ async fn compare(client: &mut Client, keys: &mut WantedKeys, args: &LoadArgs) ->
     })
     .await?;
     Ok(compared)
+}
+
+fn plan_line(action: &str, key: &[u8], reason: Option<String>) -> String {
+    if !prints_json() {
+        let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+        return format!("{action:<10}{}{reason}", escaped_line(key));
+    }
+
+    let mut object = KeyJson::default();
+    object.insert("action", action);
+    object.insert_key(key);
+    object.insert("reason", reason);
+    object.text()
 }
 
 /// Sends the keys in transactions that the server accepts, and gives each with its reply to `answered`.

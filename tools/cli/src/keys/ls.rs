@@ -4,8 +4,10 @@ use clap::Args;
 use rpc_wire::pb::sternpost::v1::{LevelRequest, LevelResponse};
 
 use super::KeyFlags;
+use super::json::KeyJson;
 use super::output::KeyPrinter;
 use crate::client;
+use crate::console::prints_json;
 use crate::error::CommandError;
 
 const HELP: &str = "Prints whole names, one per line. A folder ends with a slash, and stands for all keys below it.
@@ -28,7 +30,15 @@ pub(crate) fn run(args: &LsArgs) -> Result<(), CommandError> {
         let mut printer = KeyPrinter::new();
         loop {
             let level: LevelResponse = client.ask("/sternpost.v1.History/Level", request.clone()).await?;
-            level.names.iter().try_for_each(|name| printer.key(&name.path))?;
+            for name in &level.names {
+                if prints_json() {
+                    let mut object = KeyJson::default();
+                    object.insert_key(&name.path);
+                    printer.line(object.text())?;
+                } else {
+                    printer.key(&name.path)?;
+                }
+            }
             if level.next.is_empty() {
                 return printer.flush();
             }

@@ -31,14 +31,8 @@ use crate::client::Connection;
 #[derive(Args)]
 #[command(args_override_self = true)]
 struct KeyFlags {
-    #[arg(short, long, hide = true, value_parser = only_simple)]
-    write_out: Option<String>,
     #[command(flatten)]
     connection: Connection,
-}
-
-fn only_simple(format: &str) -> Result<String, &'static str> {
-    if format == "simple" { Ok(format.to_owned()) } else { Err("only etcdctl has this format; get and watch have -o") }
 }
 
 /// The parser of a flag of etcdctl that is known only to say why it is not supported.

@@ -38,6 +38,11 @@ impl KeyPrinter {
         self.out.write_all(line.as_ref()).and_then(|()| self.out.write_all(b"\n")).map_err(CommandError::Output)
     }
 
+    /// Like `line`, without the newline.
+    pub(super) fn part(&mut self, part: impl AsRef<[u8]>) -> Result<(), CommandError> {
+        self.out.write_all(part.as_ref()).map_err(CommandError::Output)
+    }
+
     pub(super) fn key(&mut self, key: &[u8]) -> Result<(), CommandError> {
         if self.is_terminal { self.line(escaped_line(key)) } else { self.line(key) }
     }

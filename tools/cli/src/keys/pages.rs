@@ -1,7 +1,7 @@
 //! Reads a range page by page, at one revision and in bounded memory.
 
 use prost::Message;
-use rpc_wire::pb::etcdserverpb::{RangeRequest, RangeResponse};
+use rpc_wire::pb::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::status;
 
@@ -25,13 +25,17 @@ pub(super) struct RangePages {
     keys_left: i64,
     page_keys: i64,
     has_begun: bool,
+    /// The header of the first page.
+    pub(super) header: Option<ResponseHeader>,
+    /// The keys of the whole range, whatever the limit.
+    pub(super) count: i64,
 }
 
 impl RangePages {
     /// The limit of the request counts for all pages together.
     pub(super) fn new(request: RangeRequest) -> RangePages {
         let keys_left = if request.limit > 0 { request.limit } else { i64::MAX };
-        RangePages { rest: request, keys_left, page_keys: FIRST_PAGE_KEYS, has_begun: false }
+        RangePages { rest: request, keys_left, page_keys: FIRST_PAGE_KEYS, has_begun: false, header: None, count: 0 }
     }
 
     /// The revision of all pages, once the first is read.
@@ -51,6 +55,10 @@ impl RangePages {
         let page = self.fetch(client).await?;
         client.record_answer(page.header.as_ref())?;
 
+        if !self.has_begun {
+            self.header = page.header;
+            self.count = page.count;
+        }
         self.has_begun = true;
         if self.rest.revision == 0 {
             self.rest.revision = page.header.as_ref().map_or(0, |header| header.revision);

@@ -10,13 +10,17 @@ use rpc_wire::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUn
 use rpc_wire::pb::etcdserverpb::{
     Compare, PutRequest, PutResponse, RangeRequest, RequestOp, TxnRequest, TxnResponse, request_op, response_op,
 };
+use serde_json::json;
 use text::duration;
 
 use super::KeyFlags;
-use super::output::KeyPrinter;
+use super::json::KeyJson;
+use super::output::{KeyPrinter, Shown};
 use crate::arguments::natural;
 use crate::client::{self, Client};
+use crate::console::{self, OutputStyle};
 use crate::error::{CommandError, note};
+use crate::etcdctl_json;
 use crate::lease::{self, HexLeaseId};
 
 /// Endless input fails here, far above the limit of any usual server.
@@ -91,9 +95,23 @@ pub(crate) fn run(args: &PutArgs) -> Result<(), CommandError> {
 
         let mut printer = KeyPrinter::new();
         let revision = written.header.unwrap_or_default().revision;
-        printer.line(if args.print_revision { revision.to_string() } else { "OK".to_owned() })?;
-        if let Some(previous) = &written.prev_kv {
-            printer.key_and_value(previous)?;
+        match console::style() {
+            OutputStyle::Text => {
+                printer.line(if args.print_revision { revision.to_string() } else { "OK".to_owned() })?;
+                written.prev_kv.iter().try_for_each(|previous| printer.key_and_value(previous))?;
+            }
+            OutputStyle::Json => {
+                let mut object = KeyJson::default();
+                object.insert("revision", revision);
+                if let Some(previous) = &written.prev_kv {
+                    object.insert_object("prev_kv", &KeyJson::of(previous, Shown::KeysAndValues));
+                }
+                printer.line(object.text())?;
+            }
+            OutputStyle::EtcdctlJson => {
+                let previous = written.prev_kv.as_ref().map(etcdctl_json::key_value);
+                printer.line(etcdctl_json::reply(written.header, json!({"prev_kv": previous})).to_string())?;
+            }
         }
         printer.flush()
     })

@@ -11,14 +11,17 @@ use rpc_wire::pb::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchProgress
 use rpc_wire::pb::mvccpb::event::EventType;
 use rpc_wire::pb::mvccpb::{Event, KeyValue};
 use rpc_wire::status;
+use serde_json::json;
 
 use super::json::KeyJson;
 use super::output::{self, KeyPrinter, Shown};
 use super::range::{RangeArgs, WireRange};
 use super::{KeyFlags, program};
-use crate::arguments::{Format, formats, natural};
+use crate::arguments::natural;
 use crate::client::{self, Client, Resumption};
+use crate::console::{self, OutputStyle};
 use crate::error::CommandError;
+use crate::etcdctl_json;
 
 /// A quiet watch asks for the revision this often, so that it can resume above a later compaction.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -42,9 +45,6 @@ pub(crate) struct WatchArgs {
     /// Print the previous key and value too
     #[arg(long)]
     prev_kv: bool,
-    /// How to print it
-    #[arg(short, long, value_name = "FORMAT", value_parser = formats(&["text", "json"]), default_value = "text")]
-    output: Format,
     #[command(flatten)]
     common: KeyFlags,
     /// The words behind `--`.
@@ -56,7 +56,6 @@ pub(crate) fn run(args: &WatchArgs) -> Result<(), CommandError> {
     let mut watch = ResumingWatch {
         keys: WireRange::of(&args.keys),
         prev_kv: args.prev_kv,
-        prints_json: args.output == Format::Json,
         printer: KeyPrinter::new(),
         program: args.program.clone(),
         position: Resumption::at(args.rev.unwrap_or_default()),
@@ -74,7 +73,6 @@ pub(crate) fn run(args: &WatchArgs) -> Result<(), CommandError> {
 struct ResumingWatch {
     keys: WireRange,
     prev_kv: bool,
-    prints_json: bool,
     printer: KeyPrinter,
     program: Vec<String>,
     /// At revision 0 until the server has named its own.
@@ -155,15 +153,34 @@ impl ResumingWatch {
 
     async fn handle_events(&mut self, response: WatchResponse, revision: i64) -> Result<(), CommandError> {
         let mut printed = Vec::new();
+        let mut for_etcdctl = Vec::new();
         for encoded in response.events {
             let mut event = Event::decode(encoded)?;
             let stored = event.kv.take().unwrap_or_default();
             if self.position.is_new(stored.mod_revision) {
-                self.print_event(event.r#type(), &stored, event.prev_kv.as_ref())?;
+                if console::style() == OutputStyle::EtcdctlJson {
+                    let previous = event.prev_kv.as_ref().map(etcdctl_json::key_value);
+                    let fields =
+                        json!({"type": event.r#type, "kv": etcdctl_json::key_value(&stored), "prev_kv": previous});
+                    for_etcdctl.push(etcdctl_json::message(fields));
+                } else {
+                    self.print_event(event.r#type(), &stored, event.prev_kv.as_ref())?;
+                }
                 printed.push((event.r#type(), stored));
             }
         }
 
+        if !for_etcdctl.is_empty() {
+            let whole = json!({
+            "Header": etcdctl_json::header(response.header),
+            "Events": for_etcdctl,
+            "CompactRevision": 0,
+            "Canceled": false,
+            "Created": false,
+            "CancelReason": "",
+            });
+            self.printer.line(whole.to_string())?;
+        }
         if !response.fragment {
             self.position.complete(self.position.revision());
         }
@@ -181,7 +198,7 @@ impl ResumingWatch {
         stored: &KeyValue,
         previous: Option<&KeyValue>,
     ) -> Result<(), CommandError> {
-        if !self.prints_json {
+        if !console::prints_json() {
             self.printer.line(kind.as_str_name())?;
             return previous.into_iter().chain([stored]).try_for_each(|version| self.printer.key_and_value(version));
         }

@@ -3,11 +3,12 @@
 use clap::{Args, Subcommand};
 use rpc_wire::pb::etcdserverpb::alarm_request::AlarmAction;
 use rpc_wire::pb::etcdserverpb::{AlarmMember, AlarmRequest, AlarmResponse};
+use serde_json::{Value, json};
 
-use crate::arguments::PlainOutput;
 use crate::client::{self, Client, Connection};
-use crate::console::print;
+use crate::console::{print, print_reply, prints_json};
 use crate::error::CommandError;
+use crate::etcdctl_json;
 
 const CALL: &str = "/etcdserverpb.Maintenance/Alarm";
 
@@ -16,8 +17,6 @@ const CALL: &str = "/etcdserverpb.Maintenance/Alarm";
 pub(crate) struct AlarmArgs {
     #[command(flatten)]
     connection: Connection,
-    #[command(flatten)]
-    output: PlainOutput,
     #[command(subcommand)]
     command: AlarmCommand,
 }
@@ -32,24 +31,44 @@ enum AlarmCommand {
 
 pub(crate) fn run(args: &AlarmArgs) -> Result<(), CommandError> {
     client::run(&args.connection, async |client| match args.command {
-        AlarmCommand::List => raised(client).await?.iter().try_for_each(|alarm| print(line(alarm))),
+        AlarmCommand::List => print_alarms(&raised(client).await?),
         AlarmCommand::Disarm => disarm(client).await,
     })
 }
 
-async fn raised(client: &Client) -> Result<Vec<AlarmMember>, CommandError> {
-    let reply: AlarmResponse = client.ask(CALL, AlarmRequest::default()).await?;
-    Ok(reply.alarms)
+async fn raised(client: &Client) -> Result<AlarmResponse, CommandError> {
+    Ok(client.ask(CALL, AlarmRequest::default()).await?)
+}
+
+fn print_alarms(reply: &AlarmResponse) -> Result<(), CommandError> {
+    let alarms = || reply.alarms.iter();
+    if !prints_json() {
+        return alarms().try_for_each(|alarm| print(line(alarm)));
+    }
+
+    let own =
+        alarms().map(|alarm| json!({"member": format!("{:x}", alarm.member_id), "alarm": alarm.alarm().as_str_name()}));
+    let theirs =
+        alarms().map(|alarm| etcdctl_json::message(json!({"memberID": alarm.member_id, "alarm": alarm.alarm})));
+    print_reply(
+        "",
+        &json!({"alarms": Value::from_iter(own)}),
+        &etcdctl_json::reply(reply.header, json!({"alarms": Value::from_iter(theirs)})),
+    )
 }
 
 async fn disarm(client: &Client) -> Result<(), CommandError> {
-    for AlarmMember { member_id, alarm } in raised(client).await? {
+    let mut cleared = raised(client).await?;
+    for AlarmMember { member_id, alarm } in std::mem::take(&mut cleared.alarms) {
         let request = AlarmRequest { action: AlarmAction::Deactivate.into(), member_id, alarm };
-        let cleared: AlarmResponse = client.change(CALL, request).await?;
-        cleared.alarms.iter().try_for_each(|alarm| print(line(alarm)))?;
+        match client.change(CALL, request).await {
+            Ok(AlarmResponse { alarms, .. }) => cleared.alarms.extend(alarms),
+            Err(failure) => return print_alarms(&cleared).and(Err(failure)),
+        }
     }
+    print_alarms(&cleared)?;
 
-    match raised(client).await?.first() {
+    match raised(client).await?.alarms.first() {
         Some(alarm) => {
             Err(format!("{} is still raised, because its cause lasts: see `sternpost status`", line(alarm)).into())
         }

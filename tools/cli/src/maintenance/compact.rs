@@ -7,13 +7,14 @@ use bytes::Bytes;
 use clap::Args;
 use rpc_wire::pb::etcdserverpb::{CompactionRequest, CompactionResponse, RangeRequest, StatusResponse};
 use rpc_wire::status;
+use serde_json::json;
 use tokio::time::sleep;
 use tools_history_client::pb::{OverviewRequest, OverviewSpace, ResolveRequest, ResolveResponse};
 
-use super::{WORK_TIMEOUT, history_advice, is_nearly_full, is_notable, lacks_space, likely_old_bytes, space};
-use crate::arguments::{PlainOutput, natural};
+use super::{history_advice, is_nearly_full, is_notable, lacks_space, likely_old_bytes, space, work_timeout};
+use crate::arguments::natural;
 use crate::client::{self, Client, Connection};
-use crate::console::{confirm, print};
+use crate::console::{conclude, confirm};
 use crate::error::{CommandError, note};
 
 /// Sternpost clears NOSPACE within two seconds of having space. The command waits this long for that.
@@ -37,8 +38,6 @@ pub(crate) struct CompactArgs {
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
-    output: PlainOutput,
-    #[command(flatten)]
     connection: Connection,
 }
 
@@ -58,13 +57,13 @@ pub(crate) fn run(args: &CompactArgs) -> Result<(), CommandError> {
 
         let physical = args.physical || precedes_defrag(&store, before.as_ref());
         let call = client.call("/etcdserverpb.KV/Compact", CompactionRequest { revision, physical });
-        match client::within(WORK_TIMEOUT, call).await {
+        match client::within(work_timeout(), call).await {
             Ok(CompactionResponse { .. }) => {}
             // Nothing was written since the last compaction, so the store is as the user wants it.
             Err(refusal) if status::is_compacted(&refusal) && args.revision.is_none() => {}
             Err(refusal) => return Err(client.write_failure(refusal)),
         }
-        print(format_args!("compacted revision {revision}"))?;
+        conclude(format!("compacted revision {revision}"), &json!({"result": "compacted", "revision": revision}));
 
         if let Some(space) = &before
             && space.history_retention_ms > 0

@@ -6,14 +6,14 @@ use clap::Args;
 use objects::escaped_line;
 use rpc_wire::pb::etcdserverpb::{AlarmRequest, AlarmResponse, DefragmentRequest, DefragmentResponse};
 use rpc_wire::status;
+use serde_json::json;
 use storage::DiskWait;
 use text::size;
 use tonic::Status;
 
-use super::{WORK_TIMEOUT, history_advice, is_notable, likely_old_bytes, needs_compaction, space};
-use crate::arguments::PlainOutput;
+use super::{history_advice, is_notable, likely_old_bytes, needs_compaction, space, work_timeout};
 use crate::client::{self, Client, Connection};
-use crate::console::{counted, summarize};
+use crate::console::{conclude, counted};
 use crate::error::{CommandError, note};
 
 const HELP: &str = "Sternpost defragments by itself, and serves reads and writes meanwhile. An etcd up to 3.7 blocks them.
@@ -30,8 +30,6 @@ pub(crate) struct DefragArgs {
     /// Defragment all members, at their client URLs
     #[arg(long)]
     cluster: bool,
-    #[command(flatten)]
-    output: PlainOutput,
     #[command(flatten)]
     connection: Connection,
 }
@@ -124,9 +122,13 @@ async fn defragment_member(client: &Client, name: &str, notes: &mut SpaceNotes) 
 async fn defragment(client: &Client, name: &str, notes: &mut SpaceNotes) -> Result<(), CommandError> {
     let begun = Instant::now();
     let call = client.call("/etcdserverpb.Maintenance/Defragment", DefragmentRequest {});
-    let answer = client::within(WORK_TIMEOUT, call).await;
+    let answer = client::within(work_timeout(), call).await;
     let DefragmentResponse { .. } = answer.map_err(|refusal| client.explain(failure(refusal)))?;
-    summarize(format!("Finished defragmenting etcd member[{name}]. took {}", text::duration::go_text(begun.elapsed())));
+    let took = begun.elapsed();
+    conclude(
+        format!("Finished defragmenting etcd member[{name}]. took {}", text::duration::go_text(took)),
+        &json!({"result": "defragmented", "endpoint": name, "seconds": took.as_secs_f64()}),
+    );
 
     notes.print_new(client).await;
     Ok(())

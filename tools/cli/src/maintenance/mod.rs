@@ -9,15 +9,19 @@ use std::time::Duration;
 use rpc_wire::pb::etcdserverpb::StatusResponse;
 use tools_history_client::pb;
 
-use crate::client::Client;
+use crate::client::{Client, timeouts};
 
-/// A command waits this long for work whose time grows with the store.
+/// By default, a command waits this long for work whose time grows with the store.
 const WORK_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Versions are worth a remark from this share of the bytes in use on, and from this size.
 const NOTABLE_SHARE: u64 = 20;
 const NOTABLE_BYTES_MIN: u64 = 64 << 10;
 /// A store is nearly full from this share of its quota on.
 const FULL_PERCENT: i64 = 90;
+
+fn work_timeout() -> Duration {
+    timeouts::command().unwrap_or(WORK_TIMEOUT)
+}
 
 /// The space by kind. `None` if the server cannot tell, which costs the command only a remark.
 async fn space(client: &Client) -> Option<pb::OverviewSpace> {

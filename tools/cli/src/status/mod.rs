@@ -9,9 +9,9 @@ use rpc_wire::pb::etcdserverpb::StatusResponse;
 use rpc_wire::status;
 use tools_history_client::pb;
 
-use crate::arguments::{Format, formats};
 use crate::client::{self, Client, Connection};
-use crate::console::print;
+use crate::colour::{GREEN, RED, YELLOW, paint};
+use crate::console::{print, print_json_text, prints_json};
 use crate::error::CommandError;
 use crate::maintenance::alarm_in;
 
@@ -23,9 +23,6 @@ The exit code is 1 after an ERROR, such as an alarm, and 0 after mere warnings."
 #[derive(Args)]
 #[command(after_help = HELP)]
 pub(super) struct StatusArgs {
-    /// How to print it
-    #[arg(short, long, value_name = "FORMAT", value_parser = formats(&["text", "json"]), default_value = "text")]
-    output: Format,
     #[command(flatten)]
     connection: Connection,
 }
@@ -40,9 +37,10 @@ struct StoreReport {
 pub(super) fn run(args: &StatusArgs) -> Result<(), CommandError> {
     client::run(&args.connection, async |client| {
         let report = StoreReport::fetch(client).await?;
-        match args.output {
-            Format::Json => print(json::line(&report, client))?,
-            _ => print(screen::lines(&report, client).join("\n"))?,
+        if prints_json() {
+            print_json_text(json::line(&report, client))?;
+        } else {
+            print(coloured(screen::lines(&report, client), report.verdict()).join("\n"))?;
         }
 
         match report.overview.problems.iter().find(|problem| problem.is_grave) {
@@ -50,6 +48,19 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), CommandError> {
             None => Ok(()),
         }
     })
+}
+
+/// Colours the first paragraph, which has the verdict and the problems.
+fn coloured(mut lines: Vec<String>, verdict: &str) -> Vec<String> {
+    for line in lines.iter_mut().take_while(|line| !line.is_empty()) {
+        let colour = match verdict {
+            "healthy" => GREEN,
+            "unhealthy" if !line.starts_with("WARNING") => RED,
+            _ => YELLOW,
+        };
+        *line = paint(colour, line);
+    }
+    lines
 }
 
 impl StoreReport {

@@ -10,7 +10,6 @@ use std::io::{IsTerminal, stdout};
 use std::time::{Duration, Instant};
 
 use clap::{Args, value_parser};
-use objects::escaped_json;
 use rpc_state::traffic::WINDOW_SECONDS;
 use text::duration;
 use tokio::time::sleep;
@@ -18,7 +17,7 @@ use tools_history_client::{pb, top_json};
 
 use crate::arguments::{Format, chosen_prefix, formats};
 use crate::client::{self, Client, Connection, HEADING};
-use crate::console::print;
+use crate::console::{print, print_json};
 use crate::error::{CommandError, note};
 use render::Viewport;
 use view::{GROUPINGS, ORDERS};
@@ -104,12 +103,11 @@ pub(crate) fn run(args: &TopArgs) -> Result<(), CommandError> {
             only.prefix().clone_into(&mut request.etcd_prefix);
         }
         let show = |table: &pb::TopResponse| {
-            let text = if is_json {
-                escaped_json(&top_json(table), false)
+            if is_json {
+                print_json(&top_json(table))
             } else {
-                render::lines(table, &request, Viewport::UNLIMITED).join("\n")
-            };
-            print(text)
+                print(render::lines(table, &request, Viewport::UNLIMITED).join("\n"))
+            }
         };
 
         if args.once {
