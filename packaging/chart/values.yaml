@@ -159,7 +159,7 @@ pdb:
   maxUnavailable: ""
 
 metrics:
-  # Creates the Service FULLNAME-metrics. The two objects below need it, and the Prometheus operator.
+  # Creates the Service FULLNAME-metrics. The objects below need it, and the first two the Prometheus operator.
   enabled: false
   serviceMonitor:
     enabled: false
@@ -171,6 +171,10 @@ metrics:
     enabled: false
     additionalLabels: {}
     rules: []
+  dashboard:
+    # A ConfigMap with Sternpost's Grafana dashboard. Grafana's sidecar finds it by these labels.
+    enabled: false
+    labels: {grafana_dashboard: "1"}
 
 # /livez answers during a long start too, so there is no probe for the start.
 livenessProbe:

@@ -17,6 +17,8 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
+import dashboard
+
 BINARY, *RULES = sys.argv[1:]
 MINUTES = 40
 MB = 1_000_000
@@ -268,6 +270,22 @@ def backing_up():
     expect("the backup gets holes", page, ["SternpostBackupHole"], {"sternpost_backup_holes_total": 1})
 
 
+def charting():
+    """Two members with a backup have every metric of the dashboard."""
+    urls = {name: free_url() for name in "ab"}
+    with tempfile.TemporaryDirectory() as bucket, ExitStack() as running:
+        flags = "--initial-cluster=" + ",".join(f"{name}={url}" for name, url in urls.items())
+        flags = flags, f"--backup-to=file://{bucket}", "--backup-unencrypted", "--history-retention=24h"
+        first, second = (
+            Server(f"--name={name}", f"--listen-peer-urls={url}", f"--initial-advertise-peer-urls={url}", *flags)
+            for name, url in urls.items()
+        )
+        running.push(second)
+        running.enter_context(first)
+        with dashboard.prometheus(free_url(), first.url) as prometheus:
+            results.extend(dashboard.check_queries(prometheus, lambda: first.put("key", 100)))
+
+
 def denying():
     with Server() as server:
         page = server.page()
@@ -300,6 +318,7 @@ corrupt()
 slow_disk()
 members()
 backing_up()
+charting()
 denying()
 expiring()
 expect("down", {"up": 0}, ["etcdMembersDown", "etcdInsufficientMembers"])

@@ -68,6 +68,9 @@
 {{- if and (not .enabled) (or .serviceMonitor.enabled .prometheusRule.enabled) }}
 {{- fail "metrics.serviceMonitor and metrics.prometheusRule need metrics.enabled" }}
 {{- end }}
+{{- if and (not .enabled) (.dashboard).enabled }}
+{{- fail "metrics.dashboard needs metrics.enabled" }}
+{{- end }}
 {{- if (.podMonitor).enabled }}
 {{- fail "this chart has metrics.serviceMonitor in place of metrics.podMonitor" }}
 {{- end }}

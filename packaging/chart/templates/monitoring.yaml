@@ -41,4 +41,14 @@ spec:
   {{- end }}
   groups: {{- toYaml $groups | nindent 4 }}
 {{- end }}
+{{- $dashboard := .Values.metrics.dashboard }}
+{{- if ($dashboard).enabled }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "sternpost.metadata" (dict "root" . "suffix" "-dashboard" "labels" $dashboard.labels) | nindent 2 }}
+data:
+  {{- /* The chart's dashboard.json is a link to packaging/dashboard.json. */}}
+  sternpost.json: {{ .Files.Get "dashboard.json" | mustFromJson | toJson | quote }}
+{{- end }}
 {{- end }}
