@@ -167,6 +167,23 @@ has_metric() {
     [ "$(metric "$1" "$2")" = "$3" ]
 }
 
+# Migrations
+
+# keep_watches_open NAME...: etcd's graceful stop then takes as long as under an apiserver.
+keep_watches_open() {
+    local name
+    for name in "$@"; do
+        (at "https://${ADDRESS[$name]}:2379" watch watched >"$name.watched" 2>/dev/null &)
+        await eval "at $CLIENT_URLS put watched yes && test -s $name.watched"
+    done
+}
+
+# shows_migration FILE: the output of a runbook's last step has three members with our version, and etcd's hash.
+shows_migration() {
+    same "$(grep -cE "^[abc] .* up +$(sternpost --version | grep -m1 -oE '[0-9]+\.[0-9]+\.[0-9]+') " "$1")" 3
+    grep -x "every member has etcd's hash" "$1"
+}
+
 # Links. Only a script that calls mend_links gets the right to change its network.
 
 # drop_packets MATCH...: in the words of nft.

@@ -2,7 +2,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -268,19 +266,14 @@ func (n *node) handBack(more ...string) string {
 	return field(n.t.command(n.t.sternpost, append(args, more...)...), "cluster")
 }
 
-// furthestExport exports each stopped member, and returns the file with the highest term and index.
+// furthestExport exports each stopped member, and returns the file that `hand-back --compare` names.
 func (c cluster) furthestExport() string {
-	type export struct {
-		file        string
-		term, index int
-	}
-	var exports []export
+	t, args := c[0].t, []string{"hand-back", "--compare"}
 	for _, n := range c {
-		file := n.dataDir + ".db"
-		said := n.t.command(n.t.sternpost, "export", "etcd", file, "--data-dir", n.dataDir)
-		exports = append(exports, export{file, must(strconv.Atoi(field(said, "raft_term"))), must(strconv.Atoi(field(said, "raft_index")))})
+		t.command(t.sternpost, "export", "etcd", n.dataDir+".db", "--data-dir", n.dataDir, "--report", n.dataDir+".json")
+		args = append(args, n.dataDir+".json")
 	}
-	return slices.MaxFunc(exports, func(a, b export) int { return cmp.Or(a.term-b.term, a.index-b.index) }).file
+	return regexp.MustCompile(`take (\S+) of member`).FindStringSubmatch(t.command(t.sternpost, args...))[1]
 }
 
 // field finds NAME=VALUE in a summary line.

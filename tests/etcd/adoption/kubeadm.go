@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 
 	"sternpost/tests/etcd/servers"
 )
@@ -60,13 +59,7 @@ func kubeadmThereAndBack(t *trial, version servers.Version) {
 		t.holds(c[0].members() == members, "the members were\n%s\nand are\n%s", members, c[0].members())
 		t.note("pause to %s %v", to, load.takePause())
 	}
-	move("Sternpost", func() {
-		// The apiserver's own member comes last, so that writes are in flight at each stop.
-		c[2].changeImage(syscall.SIGTERM)
-		t.awaitWrites(load)
-		c[1].changeImage(syscall.SIGTERM)
-		c[0].changeImage(syscall.SIGTERM)
-	})
+	move("Sternpost", c.migrate)
 	move("etcd", func() {
 		cluster{c[2], c[1], c[0]}.each((*node).terminate)
 		c[0].expectNoEtcd()

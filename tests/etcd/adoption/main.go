@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -37,12 +38,12 @@ func main() {
 		versions = append(versions, orExit(servers.Obtain(name, os.Getenv("ETCD_CACHE"))))
 	}
 	stories := map[string][]story{
-		"cases":   append(cases(versions), obstacles(versions)...),
+		"cases":   slices.Concat(cases(versions), obstacles(versions), restarts(versions)),
 		"stops":   stops(versions),
 		"kills":   kills(versions[len(versions)-1]),
 		"walks":   walks(versions, *seed, *walkCount),
 		"kubeadm": kubeadmStories(versions),
-		"pause":   {pause(versions[len(versions)-1], *megabytes)},
+		"pause":   pauses(versions[len(versions)-1], *megabytes),
 	}[*group]
 	passed, failed := runAll(stories, orExit(regexp.Compile(*only)), *together)
 	servers.Result(passed, failed, time.Since(began))

@@ -24,9 +24,14 @@ stop a
 writer_goes_on
 stop b KILL
 stop c
-for name in a b c; do block export NAME=$name DIR=$name.data | sed "s/\$/ $name.db/"; done >exports
-same "$(grep -c raft_index exports)" 3
-cp "$(sed -E 's/.*raft_term=([0-9]+) raft_index=([0-9]+).* /\1 \2 /' exports | sort -k1,1n -k2,2n | awk 'END { print $3 }')" newest.db
+for name in a b c; do block export NAME=$name DIR=$name.data; done
+refused sternpost hand-back --compare a.json 2>refusal
+grep 'only 1 of 3 voters' refusal
+refused sternpost hand-back --compare a.db b.db 2>refusal
+grep 'a.db is no file of' refusal
+newest=$(sternpost hand-back --compare c.json a.json b.json | sed -n 's/^take \([bc]\)\.db of member .*/\1/p')
+block compare "c.db of member c=$newest.db of member $newest"
+cp "$newest.db" newest.db
 for name in a b c; do block hand-back DIR=$name.data; done >handed
 same "$(grep -o ' cluster=[0-9a-f]*' handed | uniq -c | awk '{ print $1 }')" 3
 

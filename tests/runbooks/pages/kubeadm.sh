@@ -14,10 +14,20 @@ start_writer
 block check /etc/kubernetes/manifests/= >checked
 same "$(grep -c '^ok .* accepts connections' checked)" 2
 
+connect https://10.0.0.1:2379
+block before /root/=
+etcdutl snapshot status before.db
+same "$(wc -l <hashes.etcd)" 3
+
+# What `crictl stop --timeout 1` does on each control plane.
+keep_watches_open a b c
+for name in a b c; do kill "$(cat $name.pid)"; done
+sleep 1
 for name in a b c; do
-    stop $name
+    stop $name KILL
     ETCD_ADOPT_ETCD_DATA=true start sternpost $name
 done
-await eval 'block health 2>&1 | grep -c "is healthy" | grep -x 3'
+block verify >verified
+shows_migration verified
 writer_goes_on
 check_writes

@@ -29,15 +29,19 @@ const SPARE_BYTES: u64 = 1 << 20;
 
 const AFTER_HELP: &str = "Keys, revisions, leases, users, roles and members are kept. Sternpost's files move to DIR/sternpost-data.
 
-For a cluster, stop all members, and run `export etcd` on each. Give all of them the file with the highest raft_term, then raft_index,
-as --snapshot. All members must print the same cluster=, or etcd will not join them. See docs/migrate/back-to-etcd.md.";
+For a cluster, stop all members, and run `export etcd --report` on each. --compare reads the reports, and names the export to give
+all members as --snapshot. All members must print the same cluster=, or etcd will not join them. See docs/migrate/back-to-etcd.md.";
 
 #[derive(Args)]
 #[command(after_help = AFTER_HELP)]
 pub(super) struct HandBackArgs {
     /// Data directory of a single node or a member
-    #[arg(long, value_name = "DIR")]
-    data_dir: PathBuf,
+    #[arg(long, value_name = "DIR", required_unless_present = "compare")]
+    data_dir: Option<PathBuf>,
+    /// Only name the member whose data survives, from the files of `export etcd --report`
+    #[arg(long, value_name = "REPORT", num_args = 1..)]
+    #[arg(conflicts_with_all = ["data_dir", "snapshot", "wal_dir", "name", "initial_advertise_peer_urls"])]
+    compare: Vec<PathBuf>,
     /// Take the data from this snapshot, and only the members from DIR
     #[arg(long, value_name = "FILE")]
     snapshot: Option<PathBuf>,
@@ -55,10 +59,10 @@ pub(super) struct HandBackArgs {
     initial_advertise_peer_urls: Option<String>,
 }
 
-/// Writes etcd's folder, and returns the summary line.
+/// Writes etcd's folder, and returns the summary line; or returns the comparison of the members.
 pub(super) fn run(args: &HandBackArgs) -> Result<String, CommandError> {
+    let Some(dir) = &args.data_dir else { return export::comparison::compare(&args.compare) };
     let begun = Instant::now();
-    let dir = &args.data_dir;
     let failure = |error| format!("handing {} back: {error}; run the command again", dir.display());
     let hand_back = HandBack::resume(&RealFs, dir)?;
     if let Some(why) = mount_point_obstacle(dir) {
@@ -238,7 +242,7 @@ fn check_covers(file: &SnapshotFile, own: &SnapshotStream) -> Result<(), Command
         return Ok(());
     };
     Err(format!(
-        "the snapshot {lack}, so etcd would lack writes; give the export with the highest raft_term, then raft_index; \
+        "the snapshot {lack}, so etcd would lack writes; give the export that `hand-back --compare` names; \
          --accept-lost-writes takes the file as it is"
     )
     .into())

@@ -12,6 +12,7 @@ use storage::{AlarmKind, Error, MemberId, Options};
 use super::etcd_member::EtcdMember;
 use super::finding::{Finding, Severity, Topic};
 use super::mount_point::mount_point_obstacle;
+use super::pause::estimate_pause;
 use super::peer_check::check_peers;
 use super::{AdoptionFlags, contains_wal};
 use crate::etcd_files::{DATABASE_FILE, WAL_FOLDER};
@@ -27,11 +28,6 @@ const UNDECIDED_RELEASE: (u64, u64) = (3, 0);
 const OLDEST_RELEASE: (u64, u64) = (3, 4);
 /// Before this release, etcd has habits that clients rely on, and that the API of 3.7 lacks.
 const PRESENT_API: (u64, u64) = (3, 6);
-/// The speed of an import on two cores. The copy to a second member takes about as long again.
-const BYTES_PER_SECOND: u64 = 80 << 20;
-const VERSIONS_PER_SECOND: u64 = 100_000;
-/// For the start of a process, or for an election.
-const FIXED_SECONDS: u64 = 1;
 
 /// The check of one member, with the settings that the server has or would have.
 pub struct MigrationCheck<'a> {
@@ -89,7 +85,8 @@ impl MigrationCheck<'_> {
         if member.force_new_cluster {
             etcd.remove_others();
         }
-        Ok(self.of_files(&etcd, data)?.into_iter().chain(of_peers).collect())
+        let pause = estimate_pause(etcd.table.members.len(), data);
+        Ok(self.of_files(&etcd, data)?.into_iter().chain(of_peers).chain([pause]).collect())
     }
 
     /// All that the directory and the flags tell.
@@ -102,7 +99,7 @@ impl MigrationCheck<'_> {
         findings.extend(self.folder());
         findings.push(self.space(etcd, data, 0)?);
         findings.extend(self.quota(data));
-        findings.extend([self.own_urls(etcd), pause(etcd, data)]);
+        findings.push(self.own_urls(etcd));
         Ok(findings)
     }
 
@@ -272,14 +269,6 @@ fn alarms(etcd: &EtcdMember) -> Finding {
     } else {
         Topic::Alarms.warning("etcd's NOSPACE alarm is left behind")
     }
-}
-
-fn pause(etcd: &EtcdMember, data: DataSize) -> Finding {
-    let import = FIXED_SECONDS + data.used_bytes / BYTES_PER_SECOND + data.versions / VERSIONS_PER_SECOND;
-    Topic::Pause.fine(match etcd.table.members.len() {
-        1 => format!("writes resume about {import} s after Sternpost starts"),
-        _ => format!("writes resume about {} s after the last member starts Sternpost", 2 * import),
-    })
 }
 
 #[cfg(test)]

@@ -23,6 +23,8 @@ use rpc_members::transport::peer_probe::PeerProbe;
 /// The pause between two rounds of questions. An etcd that still runs logs each of them.
 const PAUSE_FOR_ANSWERS: Duration = Duration::from_millis(500);
 const PAUSE_FOR_SUPPLIER: Duration = Duration::from_millis(100);
+/// Members that restart together answer within this time. Writes pause meanwhile, so each pause is the short one.
+const EAGER_TIME: Duration = Duration::from_secs(5);
 /// How often the log repeats whom this member waits for.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 /// The limits of the pause before a member that has failed offers the state again. It doubles with each failure.
@@ -70,6 +72,7 @@ impl<'a> Meeting<'a> {
 
     /// Waits without a limit: the operator changes one member after the other.
     pub(super) fn await_turn(&self) -> Result<Turn, StartError> {
+        let begun = Instant::now();
         let mut logged: Option<(_, Instant)> = None;
         loop {
             let states = Handle::current().block_on(self.states())?;
@@ -115,7 +118,7 @@ impl<'a> Meeting<'a> {
                 logged = Some((situation, Instant::now()));
             }
             self.progress.enter(StartStage::AwaitingAdopters(awaited));
-            std::thread::sleep(pause);
+            std::thread::sleep(if begun.elapsed() < EAGER_TIME { PAUSE_FOR_SUPPLIER } else { pause });
         }
     }
 

@@ -9,6 +9,7 @@ mod etcd_member;
 mod finding;
 mod meeting;
 mod mount_point;
+mod pause;
 mod peer_check;
 mod replay;
 mod rule;

@@ -1,15 +1,18 @@
 //! `sternpost export etcd`: a snapshot of a data directory whose server is stopped.
 
+pub(super) mod comparison;
+
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::Subcommand;
-use cluster::StoppedLog;
-use storage::{Environment, Error, SnapshotInfo, SnapshotStream, StoppedMember};
+use cluster::{MemberTable, RaftStore, StoppedLog};
+use storage::{Environment, Error, MemberId, SnapshotInfo, SnapshotStream, StoppedMember};
 
 use crate::console::summarize;
 use crate::error::CommandError;
 use crate::{snapshot, snapshot_file, verify};
+use comparison::MemberReport;
 
 /// A smaller file fits any quota in use.
 const NOTABLE_BYTES: u64 = 8 << 20;
@@ -23,22 +26,36 @@ pub(super) enum ExportCommand {
         /// Data directory of a stopped single node or member; stays unchanged
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
+        /// For a member: also write how far its log goes, for `hand-back --compare`
+        #[arg(long, value_name = "REPORT")]
+        report: Option<PathBuf>,
     },
 }
 
 /// Exports and returns the summary line.
-pub(super) fn run(ExportCommand::Etcd { file, data_dir: dir }: &ExportCommand) -> Result<String, CommandError> {
+pub(super) fn run(ExportCommand::Etcd { file, data_dir: dir, report }: &ExportCommand) -> Result<String, CommandError> {
     let begun = Instant::now();
-    let Export { mut stream, member_log, lost_end } =
-        begin(dir).map_err(|error| verify::with_next_step(&error, dir))?;
+    let Export { mut stream, member, lost_end } = begin(dir).map_err(|error| verify::with_next_step(&error, dir))?;
+    if report.as_ref() == Some(file) {
+        return Err(CommandError::Usage("--report would replace the snapshot; give it another name".into()));
+    }
+    if report.is_some() && member.is_none() {
+        return Err("a single node has nothing to compare with; leave --report out".into());
+    }
+    let member_log = member.as_ref().map(|member| member.log);
     let info = snapshot_file::write(file, move |append| {
         while let Some(chunk) = stream.next_piece().map_err(|error| verify::with_next_step(&error, dir))? {
             append(&chunk, stream.remaining_bytes())?;
         }
         Ok(())
     })?;
-    for warning in member_log.iter().flat_map(warnings) {
-        eprintln!("sternpost: warning: {warning}");
+    if let Some((path, member)) = report.as_ref().zip(member) {
+        // The comparison settles what the warnings leave open.
+        member.report(file, lost_end.is_none()).write(path)?;
+    } else {
+        for warning in member_log.iter().flat_map(warnings) {
+            eprintln!("sternpost: warning: {warning}");
+        }
     }
     name_quota_for(&info);
     let end_of_log =
@@ -65,25 +82,48 @@ pub(super) fn name_quota_for(info: &SnapshotInfo) {
 /// A snapshot that has begun.
 struct Export {
     stream: SnapshotStream,
-    /// How far a member's log goes.
-    member_log: Option<StoppedLog>,
+    /// A single node has none.
+    member: Option<ExportedMember>,
     /// Set if the record of the WAL's end is lost, so that nothing proves the log whole.
     lost_end: Option<Error>,
+}
+
+/// A member, and how far its log goes.
+struct ExportedMember {
+    cluster: u64,
+    id: MemberId,
+    table: MemberTable,
+    log: StoppedLog,
+}
+
+impl ExportedMember {
+    fn report(&self, file: &Path, is_whole: bool) -> MemberReport {
+        let hex = |id: MemberId| format!("{:x}", id.0);
+        MemberReport {
+            cluster: format!("{:x}", self.cluster),
+            member: hex(self.id),
+            name: self.table.published(self.id).map_or_else(|| hex(self.id), |published| published.name.clone()),
+            file: file.display().to_string(),
+            raft_term: self.log.term,
+            raft_index: self.log.index.0,
+            revision: self.log.revision.0,
+            voters: self.table.voters().map(hex).collect(),
+            is_whole,
+        }
+    }
 }
 
 fn begin(dir: &Path) -> Result<Export, Error> {
     let environment = Environment::system();
     let Some(mut member) = StoppedMember::lock(dir, &environment)? else {
-        return Ok(Export {
-            stream: SnapshotStream::of_directory(dir, &environment)?,
-            member_log: None,
-            lost_end: None,
-        });
+        return Ok(Export { stream: SnapshotStream::of_directory(dir, &environment)?, member: None, lost_end: None });
     };
 
     let lost_end = member.overlook_lost_end();
-    let member_log = Some(StoppedLog::apply_to(&mut member)?);
-    Ok(Export { stream: member.snapshot(), member_log, lost_end })
+    let (cluster, id) = member.ids();
+    let table = RaftStore::open(member.records()?)?.newest_table();
+    let log = StoppedLog::apply_to(&mut member)?;
+    Ok(Export { stream: member.snapshot(), member: Some(ExportedMember { cluster, id, table, log }), lost_end })
 }
 
 /// How the export of one member may differ from what the clients of its cluster were told.
@@ -93,7 +133,7 @@ fn warnings(log: &StoppedLog) -> Vec<String> {
     }
     let mut warnings = vec![
         "this is the copy of one member, and lacks any write that the others acknowledged without it; \
-         export a majority of the members, and keep the file with the highest raft_term, then the highest raft_index"
+         export a majority of the members with --report, and `sternpost hand-back --compare` names the file to keep"
             .to_owned(),
     ];
     if log.revision > log.committed {
