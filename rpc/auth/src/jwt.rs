@@ -196,6 +196,14 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn an_rsa_public_key_may_have_the_form_of_pkcs1() {
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256).expect("a key");
+        let encoded = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, pair.public_key_raw());
+        let public = format!("-----BEGIN RSA PUBLIC KEY-----\n{encoded}\n-----END RSA PUBLIC KEY-----\n");
+        JwtKeys::new("RS256", Some(pair.serialize_pem().as_bytes()), Some(public.as_bytes())).expect("keys that match");
+    }
+
+    #[test]
     fn the_public_key_accepts_a_token_until_it_expires_and_no_altered_one() {
         let now = Duration::from_secs(10);
         let expires = Duration::from_secs(20);

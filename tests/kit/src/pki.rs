@@ -42,6 +42,11 @@ impl TestCa {
         TestCa::with_key(name, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512).expect("a key"))
     }
 
+    /// The same with ML-DSA-65.
+    pub fn on_ml_dsa(name: &str) -> TestCa {
+        TestCa::with_key(name, KeyPair::generate_for(&rcgen::PKCS_ML_DSA_65).expect("a key"))
+    }
+
     fn with_key(name: &str, key: KeyPair) -> TestCa {
         let mut params = params(name, &[]);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

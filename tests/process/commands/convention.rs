@@ -195,6 +195,18 @@ async fn only_text_at_a_terminal_has_colour() {
 }
 
 #[test]
+fn the_check_of_a_migration_prints_json_beside_the_flags_of_etcd() {
+    let folder = tempfile::tempdir().unwrap();
+    for flag in ["-o json", "--write-out=json"] {
+        let ended =
+            sternpost(&format!("check-migration --data-dir {} {flag} --cert-file=/nowhere", folder.path().display()))
+                .run();
+        let findings = serde_json::from_str::<Value>(&ended.stdout).expect(&ended.stdout)["findings"].clone();
+        assert!(findings.as_array().unwrap().iter().any(|finding| finding["severity"] == "obstacle"), "{findings}");
+    }
+}
+
+#[test]
 fn completion_prints_the_script_of_a_shell() {
     for shell in ["bash", "zsh", "fish"] {
         let script = sternpost(&format!("completion {shell}")).run().printed();

@@ -99,6 +99,12 @@ async fn a_set_aside_folder_is_listed_and_fails_forget_until_it_is_gone() {
         assert!(complaint.contains(&format!("{} (delete it by hand)", folder.display())), "{complaint}");
         std::fs::remove_dir_all(folder).unwrap();
     }
+    for (file, is_store) in [("old/data/member/snap/db", true), ("backups/etcd.db", true), ("pki/ca.crt", false)] {
+        let file = server.data().join(file);
+        std::fs::create_dir_all(file.parent().unwrap()).and_then(|()| std::fs::write(&file, "1")).unwrap();
+        assert_eq!(server.run("forget /a").is_err(), is_store, "{}", file.display());
+        std::fs::remove_file(file).unwrap();
+    }
     assert!(!server.run("status").unwrap().contains("set aside"));
     server.run("forget /a").unwrap();
 }

@@ -1,4 +1,4 @@
-//! Every link agrees on a post-quantum key exchange, and keys on P-521 work.
+//! Every link agrees on a post-quantum key exchange, and keys on P-521 and of ML-DSA work.
 
 use std::process::Stdio;
 use std::sync::Arc;
@@ -102,19 +102,28 @@ async fn a_command_calls_with_the_post_quantum_key_exchange() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ca_server_client_and_revocation_list_may_be_on_p521() {
+    check_kind_of_key(TestCa::on_p521, rustls::ALL_VERSIONS).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ca_server_client_and_revocation_list_may_have_ml_dsa() {
+    check_kind_of_key(TestCa::on_ml_dsa, &[&rustls::version::TLS13]).await;
+}
+
+async fn check_kind_of_key(new_ca: fn(&str) -> TestCa, versions: &[&'static rustls::SupportedProtocolVersion]) {
     let mut secured = Secured::prepare(&["--trusted-ca-file=PKI/ca", "--client-crl-file=PKI/list"]);
-    secured.ca = TestCa::on_p521("authority");
+    secured.ca = new_ca("authority");
     secured.show(&secured.ca.server());
     write(&secured.file("ca"), &secured.ca.pem);
     write(&secured.file("list"), &secured.ca.revoke(&[7]));
     secured.server.start_again().await;
 
     let good = secured.ca.client("alice");
-    for version in rustls::ALL_VERSIONS {
+    for version in versions {
         get(&channel(&secured.target, secured.ca.client_config_of(Some(&good), &[version]))).await.unwrap();
     }
     assert!(!secured.serves(Some(&secured.ca.numbered("revoked", 7))).await);
-    assert!(!secured.serves(Some(&TestCa::on_p521("authority").client("alice"))).await);
+    assert!(!secured.serves(Some(&new_ca("authority").client("alice"))).await);
 
     write(&secured.file("own.cert"), &good.cert);
     write(&secured.file("own.key"), &good.key);

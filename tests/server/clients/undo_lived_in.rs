@@ -308,3 +308,77 @@ async fn what_is_not_kept_is_neither_called_missing_nor_offered_as_an_undo() {
         assert!(!said.contains("sternpost undo"), "{said}");
     }
 }
+
+fn by_kubectl() -> Value {
+    json!({"managedFields": [{"manager": "kubectl-patch", "operation": "Update"}]})
+}
+
+#[tokio::test]
+async fn a_namespace_that_a_colleague_has_made_again_stays_theirs_and_gets_its_objects_back() {
+    let mut store = shop_with(&[conf("shop/conf", "red"), conf("shop/retired", "old")]).await;
+    write_all(&mut store.client, &[terminating("shop"), deleted("configmaps"), deleted("namespaces/shop")]).await;
+    let anew =
+        stored("namespaces", "Namespace", "shop", json!({}), "theirs").replace(r#""uid":"shop""#, r#""uid":"new""#);
+    write_all(&mut store.client, &[anew]).await;
+
+    check(&store, "ann", "undo ns/shop --except cm/retired --yes --no-wait", 0, &["wrote 1 key"]);
+    assert!(text(&mut store.client, "namespaces/shop").await.contains("theirs"));
+    assert!(text(&mut store.client, "configmaps/shop/conf").await.contains("red"));
+}
+
+#[tokio::test]
+async fn what_a_person_has_added_to_the_objects_of_controllers_returns() {
+    let account = |metadata, data| stored("serviceaccounts", "ServiceAccount", "shop/default", metadata, data);
+    let mut store = shop_with(&[
+        account(by_kubectl(), "pull secrets"),
+        stored("statefulsets", "StatefulSet", "shop/db", json!({}), ""),
+        stored("persistentvolumeclaims", "PersistentVolumeClaim", "shop/data", controlled_by("StatefulSet", "db"), ""),
+        stored("services/specs", "Service", "shop/outside", by_kubectl(), ""),
+        stored("services/endpoints", "Endpoints", "shop/outside", by_kubectl(), "10.0.0.9"),
+    ])
+    .await;
+    let blank = account(json!({}), "").replace(r#""uid":"default""#, r#""uid":"new""#);
+    let first = write_all(&mut store.client, &[deleted("serviceaccounts")]).await;
+    let last = write_all(&mut store.client, &[blank, deleted("persistentvolumeclaims")]).await;
+    write_all(&mut store.client, &[deleted("services/specs"), deleted("services/endpoints")]).await;
+
+    let parts = ["restores 1, overwrites 1,", "/serviceaccounts/shop/default", "/persistentvolumeclaims/shop/data"];
+    for words in [format!("{first}..{last}"), format!("--deleted --since {} --until {last}", first - 1)] {
+        check(&store, "ann", &format!("undo {words} -n shop --dry-run"), 0, &parts);
+    }
+    check(&store, "ann", &format!("undo {first}..{first} -n shop --yes --no-wait"), 0, &["wrote 1 key"]);
+    assert!(text(&mut store.client, "serviceaccounts/shop/default").await.contains("pull secrets"));
+    check(
+        &store,
+        "ann",
+        "undo -n shop svc/outside --dry-run",
+        0,
+        &["restore   /registry/services/endpoints/shop/outside"],
+    );
+}
+
+#[tokio::test]
+async fn a_key_that_ended_with_a_mistaken_lease_is_not_spared() {
+    let mut store = lived_in("/app/", &["/app/a=good".to_owned()]).await;
+    let lease = store.client.lease_grant(60, None).await.unwrap().id();
+    let leased = store.client.put("/app/a", "bad", Some(etcd_client::PutOptions::new().with_lease(lease))).await;
+    let bad = leased.unwrap().header().unwrap().revision();
+    store.client.lease_revoke(lease).await.unwrap();
+
+    check(&store, "ann", &format!("undo {bad}..{bad} /app/a --yes"), 1, &["--force"]);
+    check(&store, "ann", &format!("undo {bad}..{bad} /app/a --yes --force"), 0, &["wrote 1 key"]);
+    assert_eq!(store.client.get("/app/a", None).await.unwrap().kvs()[0].value(), b"good");
+}
+
+#[tokio::test]
+async fn two_deletions_and_the_creation_between_them_are_undone_newest_first() {
+    let mut store = lived_in("/app/", &["/app/a=good".to_owned()]).await;
+    let first = store.client.delete("/app/a", None).await.unwrap().header().unwrap().revision();
+    write_all(&mut store.client, &["/app/a=bad".to_owned()]).await;
+    store.client.delete("/app/a", None).await.unwrap();
+
+    for revision in (first..first + 3).rev() {
+        check(&store, "ann", &format!("undo {revision}..{revision} /app/a --yes"), 0, &["wrote 1 key"]);
+    }
+    assert_eq!(store.client.get("/app/a", None).await.unwrap().kvs()[0].value(), b"good");
+}

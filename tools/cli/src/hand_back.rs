@@ -19,6 +19,7 @@ use storage::{Environment, Error, Options, SnapshotFile, SnapshotInfo, SnapshotS
 use tools_migrate::{EtcdBootstrap, WAL_FOLDER, mount_point_obstacle};
 
 use super::{export, import, verify};
+use crate::console::conclude_with_figures;
 use crate::error::CommandError;
 use crate::progress::SnapshotProgress;
 
@@ -59,9 +60,15 @@ pub(super) struct HandBackArgs {
     initial_advertise_peer_urls: Option<String>,
 }
 
-/// Writes etcd's folder, and returns the summary line; or returns the comparison of the members.
-pub(super) fn run(args: &HandBackArgs) -> Result<String, CommandError> {
-    let Some(dir) = &args.data_dir else { return export::comparison::compare(&args.compare) };
+pub(super) fn run(args: &HandBackArgs) -> Result<(), CommandError> {
+    match &args.data_dir {
+        Some(dir) => hand_back(dir, args).map(conclude_with_figures),
+        None => export::comparison::compare(&args.compare),
+    }
+}
+
+/// Writes etcd's folder, and returns the summary line.
+fn hand_back(dir: &Path, args: &HandBackArgs) -> Result<String, CommandError> {
     let begun = Instant::now();
     let failure = |error| format!("handing {} back: {error}; run the command again", dir.display());
     let hand_back = HandBack::resume(&RealFs, dir)?;

@@ -185,7 +185,7 @@ impl ParsedCommand {
             ParsedCommand::Backup(command) => backup::run(command),
             ParsedCommand::Import(command) => import::run(command).map(conclude_with_figures),
             ParsedCommand::Export(command) => export::run(command).map(conclude_with_figures),
-            ParsedCommand::HandBack(args) => hand_back::run(args).map(conclude_with_figures),
+            ParsedCommand::HandBack(args) => hand_back::run(args),
             ParsedCommand::Verify(args) => verify::run(args).map(conclude_with_figures),
             ParsedCommand::Resize(args) => resize::run(args),
             ParsedCommand::PeerCert(args) => peer_cert::run(args),

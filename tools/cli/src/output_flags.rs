@@ -47,9 +47,6 @@ pub(crate) fn style(flags: &ArgMatches) -> Result<OutputStyle, clap::Error> {
 mod tests {
     use super::*;
 
-    /// The commands that do not follow the convention.
-    const EXEMPT: [&str; 1] = ["check-migration"];
-
     fn check(command: &Command) -> usize {
         if command.has_subcommands() {
             return command.get_subcommands().map(check).sum();
@@ -74,7 +71,7 @@ mod tests {
 
     #[test]
     fn every_command_takes_the_flags_of_the_convention() {
-        let commands = crate::all_with_output_flags().filter(|command| !EXEMPT.contains(&command.get_name()));
+        let commands = crate::all_with_output_flags();
         let mut program = Command::new("sternpost").subcommands(commands).disable_help_subcommand(true);
         program.build();
         assert!(check(&program) > program.get_subcommands().count());

@@ -79,7 +79,7 @@ impl UndoCall {
         let last = LastChange::find(&self.client, &namespace, now).await?;
         match last.filter(|last| matches!(last.kind, LastChangeKind::Deletion | LastChangeKind::Replacement(_))) {
             Some(last) => {
-                let revisions = last.revisions(&self.client).await?;
+                let revisions = last.revisions(&self.client, &namespace).await?;
                 let key = namespace.named_key().cloned().unwrap_or_default();
                 self.of_revisions(vec![namespace.of_key(key)], revisions).await
             }

@@ -9,8 +9,10 @@ use std::path::{Path, PathBuf};
 
 use objects::escaped_line;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::columns::{self, Align};
+use crate::console::conclude;
 use crate::error::CommandError;
 
 /// The export of one member. Ids are in hexadecimal, as everywhere else.
@@ -69,8 +71,8 @@ impl MemberReport {
     }
 }
 
-/// Returns a table of the members, and the choice as the last line.
-pub(crate) fn compare(paths: &[PathBuf]) -> Result<String, CommandError> {
+/// Prints a table of the members, and the choice as the last line.
+pub(crate) fn compare(paths: &[PathBuf]) -> Result<(), CommandError> {
     let reports = paths.iter().map(|path| MemberReport::read(path)).collect::<Result<Vec<_>, _>>()?;
     let chosen = choose(&reports).map_err(|why| escaped_line(why.to_string()))?;
 
@@ -79,7 +81,8 @@ pub(crate) fn compare(paths: &[PathBuf]) -> Result<String, CommandError> {
     let aligns = [Align::Left, Align::Left, Align::Right, Align::Right, Align::Right, Align::Left];
     let mut lines = columns::lines(&aligns, &rows);
     lines.push(format!("take {}: it has every acknowledged write", chosen.export()));
-    Ok(lines.iter().map(escaped_line).collect::<Vec<_>>().join("\n"))
+    conclude(Vec::from_iter(lines.iter().map(escaped_line)).join("\n"), &json!({"members": reports, "take": chosen}));
+    Ok(())
 }
 
 /// This is Raft's election: of a quorum's logs, the furthest has every committed entry. The highest revision would not

@@ -68,6 +68,10 @@ impl HistoryRun<'_> {
     /// A key or an object in the cluster of the selection.
     pub(super) async fn find_word(&self, word: &str) -> Result<KeySelection, CommandError> {
         let KeyChoice { namespace, all_namespaces, .. } = self.question.keys;
+        // Beside `ns/NAME`, that is the namespace.
+        let named =
+            self.selection.named_key().and_then(|key| self.selection.kube_registry().parse(key)?.own_namespace());
+        let namespace = namespace.or(named.filter(|_| !all_namespaces));
         let choice = KeyChoice { key: Some(word), namespace, all_namespaces, ..KeyChoice::default() };
         let found = choice.select(self.client, self.selection.kube_registry().clone()).await?;
         if !found.is_known(self.client).await? {
@@ -246,7 +250,7 @@ impl HistoryRun<'_> {
 
         let revisions = match last.kind {
             LastChangeKind::Replacement(_) if undoable.creation => last.own_revisions(),
-            _ => last.revisions(self.client).await?,
+            _ => last.revisions(self.client, &self.selection).await?,
         };
         let to = revisions.first() - 1;
         self.check_retained(to).await?;
@@ -259,7 +263,11 @@ impl HistoryRun<'_> {
             UndoScope { dependents: self.dependents(), ..UndoScope::of_changes(&self.selection, changes, to, now)? };
         let heading = match last.kind {
             LastChangeKind::Deletion => format!("undoing {moment}: deleted"),
-            _ => format!("undoing {moment}: {}{}", if is_deleted { "deleted, and then " } else { "" }, last.headline),
+            LastChangeKind::Replacement(deleted) if is_deleted => format!("undoing the deletion at revision {deleted}"),
+            LastChangeKind::Replacement(_) if !undoable.creation => {
+                format!("undoing {moment}: deleted, and then {}", last.headline)
+            }
+            _ => format!("undoing {moment}: {}", last.headline),
         };
         Ok(UndoRequest::new(scope, heading, format!(" with {revisions} as its first argument")))
     }
@@ -305,7 +313,8 @@ impl HistoryRun<'_> {
         if matches!(last.kind, LastChangeKind::Restoration | LastChangeKind::Revival | LastChangeKind::Unknown) {
             return Ok(None);
         }
-        let command = target.command_line(&format!(" {}", last.revisions(self.client).await?), &self.exact_flags());
+        let command = target
+            .command_line(&format!(" {}", last.revisions(self.client, &self.selection).await?), &self.exact_flags());
         Ok(Some((last, command)))
     }
 }

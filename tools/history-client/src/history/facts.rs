@@ -221,6 +221,11 @@ impl ObjectFacts {
         self.is_opaque && (is_made_again(folder) || folder == "jobs")
     }
 
+    /// The owner whose controller has most likely deleted it. Of the claims, controllers delete only those of a pod.
+    pub(crate) fn deleting_owner(&self, folder: &str) -> Option<&OwnerLink> {
+        self.owners.iter().find(|owner| !self.is_manual && (folder != CLAIMS || owner.kind == "Pod"))
+    }
+
     pub(crate) fn owner_uids(&self) -> impl Iterator<Item = &str> {
         self.owners.iter().map(|owner| owner.uid.as_str())
     }

@@ -53,14 +53,19 @@ impl ChangeStory {
         let name = registry.parse(key).map_or("", |object| object.name);
         // A deletion names no tool.
         let is_of_person = if is_deletion { facts.is_manual } else { are_manual(&self.changes.authors) };
+        let is_of_owner = if is_deletion {
+            facts.deleting_owner(folder).is_some()
+        } else {
+            !facts.owners.is_empty() && !is_of_person
+        };
         let is_of_kubernetes = key == COMPACTION_KEY
-            || !(facts.owners.is_empty() || is_of_person)
+            || is_of_owner
             || are_controllers(&self.changes.authors)
             || facts.upkeep(folder, ActionKind::Delete).is_some()
             || facts.may_be_routine(folder)
             || (facts.is_opaque && ["replicasets", "controllerrevisions"].contains(&folder))
             || (is_deletion && facts.is_finished)
-            || (!is_update && MADE_AT_ONCE.contains(&(folder, name)));
+            || (!is_update && !is_of_person && MADE_AT_ONCE.contains(&(folder, name)));
         !is_of_kubernetes
     }
 

@@ -75,14 +75,14 @@ impl ChosenChanges {
         if seen.len() == revisions.count() {
             return Ok(chosen);
         }
-        // A range that has changed only objects was an apiserver's work, whatever else the store has.
+        // A range that has changed only objects was an apiserver's work, unless it is known to have changed a plain key.
         let is_of_apiserver = !chosen.keys.is_empty() && chosen.keys().all(|key| selection.cluster_of(key).is_some());
         for part in parts {
             for gap in gaps::above(client, part, revisions.first() - 1).await? {
                 if gap.is_of_other_keys {
                     chosen.doubt_creations(&plain_creations, revisions.first(), &gap);
                 }
-                if !(gap.is_of_other_keys && is_of_apiserver) {
+                if !(gap.is_of_other_keys && is_of_apiserver) || revisions.contains(gap.begins) {
                     chosen.lost.push(gaps::loss(&gap));
                 }
             }

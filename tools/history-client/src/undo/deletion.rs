@@ -163,7 +163,8 @@ impl KeyDeletion {
         if selection.names(&self.key) {
             return None;
         }
-        let owned = facts.owners.first().map(|owner| LeftOutReason::Owned(owner.to_string()));
+        let owner = facts.deleting_owner(selection.registry.folder(&self.key));
+        let owned = owner.map(|owner| LeftOutReason::Owned(owner.to_string()));
         self.upkeep(selection).or(owned).or(facts.is_finished.then_some(LeftOutReason::Finished))
     }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use objects::keys::ObjectKey;
 use rpc_wire::status;
 
 use super::deletion::{KeyDeletion, LastWrites, SPAN_MS, marked_at};
@@ -112,7 +113,7 @@ struct DependentSearch<'a> {
 
 #[derive(PartialEq, Eq, Hash)]
 enum DeletionCause {
-    /// A namespace, a definition, or the workload that an opaque rollout is named after.
+    /// A namespace, a definition, the Service of Endpoints, or the workload that an opaque rollout is named after.
     Key(Bytes),
     /// By name, because an opaque owner hides its uid.
     Owner(String),
@@ -329,6 +330,15 @@ impl<'a> DependentSearch<'a> {
             causes.extend(facts.owners.iter().map(|owner| DeletionCause::Owner(owner.name.clone())));
             if facts.is_opaque {
                 causes.extend(workloads_of(&selection.registry, &deletion.key).into_iter().map(DeletionCause::Key));
+            }
+            // The apiserver deletes a Service's Endpoints with it, and no controller writes a person's again.
+            if let Some(ObjectKey { folder: "services/endpoints", namespace: Some(namespace), name }) =
+                selection.registry.parse(&deletion.key)
+                && deletion.upkeep(selection).is_none()
+                && !facts.is_opaque
+            {
+                causes
+                    .push(DeletionCause::Key(selection.registry.key("services/specs", &format!("{namespace}/{name}"))));
             }
             for cause in causes {
                 self.by_cause.entry(cause).or_default().push(nth);

@@ -91,13 +91,17 @@ impl LastChange {
         Ok(oldest.map(|last| LastChange { repeats, ..last }))
     }
 
-    /// The revisions that undo it. A key that was made anew gets its earlier life back.
-    pub async fn revisions(&self, client: &ApiClient) -> Result<RevisionSet, ClientError> {
+    /// The revisions that undo it. A key that was made anew gets its earlier life back. A namespace or definition only
+    /// gets its objects back, and stays as it was made.
+    pub async fn revisions(&self, client: &ApiClient, selection: &KeySelection) -> Result<RevisionSet, ClientError> {
         let own = self.own_revisions();
         Ok(match self.kind {
             LastChangeKind::Deletion => {
                 let began = self.deletion_start(client).await?;
                 RevisionSet::span(began, began)
+            }
+            LastChangeKind::Replacement(deleted) if selection.is_container(&self.key) => {
+                RevisionSet::span(deleted, deleted)
             }
             // The revisions between the two belong to the deletion.
             LastChangeKind::Replacement(deleted) => RevisionSet::span(deleted, own.last()),

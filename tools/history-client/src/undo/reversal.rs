@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use objects::{FieldChange, ReadableValue, escaped_line};
+use objects::{FieldChange, ReadableValue, StoredValue, escaped_line};
 use rpc_wire::pb::mvccpb::KeyValue;
 use serde_json::Value;
 
@@ -190,8 +190,8 @@ pub(super) struct KeyReversal {
     pub(super) has_other_changes: bool,
     /// The same, without undos and what they took back.
     pub(super) has_lasting_write: bool,
-    /// The state that a later undo wrote, until the walk reaches the write that had replaced it.
-    pub(super) restored: Option<Restored>,
+    /// The states that later undos wrote, each until the walk reaches the write that had replaced it.
+    pub(super) restored: Vec<Restored>,
     pub(super) scaler: Option<Scaler>,
     /// What later writes did, as in `deleted it`.
     pub(super) conflicts: Vec<String>,
@@ -207,8 +207,12 @@ pub(super) struct KeyReversal {
     pub(super) loss: Option<LossReason>,
 }
 
-/// A value, or `None` for a missing key.
-pub(super) struct Restored(Option<Bytes>);
+pub(super) struct Restored {
+    /// `None` for a missing key.
+    value: Option<Bytes>,
+    /// One of two undos of which the later may have taken back the earlier. Then no write of a user belongs to either.
+    may_cancel_out: bool,
+}
 
 impl KeyReversal {
     /// Takes each later change that stays, newest first.
@@ -216,23 +220,27 @@ impl KeyReversal {
         if change.after.as_ref().is_some_and(|created| created.version == 1) {
             self.is_restored.get_or_insert(change.is_by_undo);
         }
-        if self.restored.is_none() && change.is_by_undo {
-            self.restored = Some(Restored(change.after.as_ref().map(|kv| detached(&kv.value))));
-            return;
+        let replaces = |restored: &Restored| restored.value.as_ref() == change.before.as_ref().map(|kv| &kv.value);
+        if change.is_by_undo {
+            let mut undone_by = self.restored.last_mut().filter(|later| replaces(later));
+            undone_by.iter_mut().for_each(|later| later.may_cancel_out = true);
+            let may_cancel_out = undone_by.is_some();
+            self.restored.push(Restored { value: change.after.as_ref().map(|kv| detached(&kv.value)), may_cancel_out });
+        } else if let Some(undone) = self.restored.iter().rposition(replaces) {
+            self.restored.truncate(undone);
+        } else if !self.is_undo_open() {
+            self.has_lasting_write |= is_by_user;
         }
+    }
 
-        match &self.restored {
-            Some(Restored(value)) if value.as_ref() == change.before.as_ref().map(|kv| &kv.value) => {
-                self.restored = None
-            }
-            Some(_) => {}
-            None => self.has_lasting_write |= is_by_user,
-        }
+    /// True if the walk has not reached the state to which a later undo went back.
+    fn is_undo_open(&self) -> bool {
+        self.restored.iter().any(|restored| !restored.may_cancel_out)
     }
 
     /// An undo that went back to no state since the chosen change is a write like any other.
     fn was_written_again(&self) -> bool {
-        self.has_lasting_write || self.restored.is_some()
+        self.has_lasting_write || self.is_undo_open()
     }
 
     /// Takes a later change that stays. An undo's write is no new choice.
@@ -292,6 +300,7 @@ impl KeyReversal {
             {
                 self.state = Some(state)
             }
+            (Some(deleted), None, Some(state)) if is_blank_account(deleted, &state) => {}
             (Some(_), None, Some(_)) => self.conflicts.push(CREATED_ANEW.to_owned()),
             (Some(_), Some(_), None) => self.conflicts.push("deleted it".to_owned()),
             (Some(before), Some(after), Some(state)) => {
@@ -383,7 +392,13 @@ impl KeyReversal {
 /// written field has a value that cannot contain the change.
 fn is_replaced(before: Option<&KeyValue>, after: Option<&KeyValue>, living: Option<&KeyValue>) -> bool {
     let living = living.filter(|living| is_alive(living));
-    let Some((after, living)) = after.zip(living) else { return after.is_some() != living.is_some() };
+    let (after, living) = match (after, living) {
+        (Some(after), Some(living)) => (after, living),
+        (None, Some(living)) => return !before.is_some_and(|deleted| is_blank_account(deleted, living)),
+        // The lease that the change has attached may have ended the key.
+        (Some(after), None) => return after.lease == 0 || before.is_none_or(|before| before.lease == after.lease),
+        (None, None) => return false,
+    };
     let is_object = ObjectFacts::of(&after.value).is_of_apiserver();
     if matches!(ReadableValue::of(&living.value), ReadableValue::Opaque(_)) || (is_object && before.is_none()) {
         return false;
@@ -470,6 +485,18 @@ impl ChangeFate {
             ChangeFate::InForce
         }
     }
+}
+
+/// True if Kubernetes has made a namespace's account `default` again, without what a person had added to the deleted one.
+fn is_blank_account(deleted: &KeyValue, later: &KeyValue) -> bool {
+    let is_account = || {
+        let StoredValue::Object(object) = StoredValue::of(&later.value) else { return false };
+        object.kind == "ServiceAccount" && object.name == "default"
+    };
+    later.version == 1
+        && is_account()
+        && ObjectFacts::of(&deleted.value).is_manual
+        && !ObjectFacts::of(&later.value).is_manual
 }
 
 /// True for an object that a tool has made again with all its fields.

@@ -46,8 +46,9 @@ impl Topic {
     }
 }
 
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Finding {
+    /// The words for its severity and its topic.
+    pub fn labels(&self) -> [&'static str; 2] {
         let severity = match self.severity {
             Severity::Fine => "ok",
             Severity::Warning => "warning",
@@ -64,6 +65,13 @@ impl fmt::Display for Finding {
             Topic::Peers => "peers",
             Topic::Pause => "pause",
         };
+        [severity, topic]
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [severity, topic] = self.labels();
         write!(f, "{severity:<9} {topic:<8} {}", self.text)
     }
 }
