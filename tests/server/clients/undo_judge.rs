@@ -123,7 +123,7 @@ impl Accident {
 
     /// Also returns the user's cluster, and another.
     async fn among_clusters(seed: u64) -> (Accident, [&'static str; 2]) {
-        let clusters = if seed % 2 == 0 { ["/registry", "/tenant"] } else { ["/tenant", "/registry"] };
+        let clusters = if seed.is_multiple_of(2) { ["/registry", "/tenant"] } else { ["/tenant", "/registry"] };
         let [own, _] = clusters;
         let mut keys = [
             founded("kubectl-create", own, "/configmaps/blog/a /configmaps/blog/b /clusterrolebindings/admin"),

@@ -278,12 +278,14 @@ async fn a_manifest_among_plain_keys_makes_no_cluster() {
 #[tokio::test]
 async fn a_gap_fails_the_undo_of_a_namespace_or_definition_only_if_it_may_hide_their_objects() {
     let definition = "apiextensions.k8s.io/customresourcedefinitions/widgets.example.com";
-    let mut store = shop_with(&[object(definition, "", ""), object("example.com/widgets/shop/w", "", "")]).await;
+    let mut store =
+        shop_with(&[object(definition, "", ""), object("example.com/widgets/shop/w", "", ""), secret("shop/db")]).await;
     let first = write_all(&mut store.client, &[deleted("example.com/"), deleted(definition)]).await;
-    let last = write_all(&mut store.client, &[terminating("shop"), deleted("namespaces/shop")]).await;
+    let began = write_all(&mut store.client, &[terminating("shop")]).await;
+    write_all(&mut store.client, &[deleted("secrets/shop/db"), deleted("namespaces/shop")]).await;
     check(&store, "root", "forget --prefix /registry/secrets/", 0, &[]);
 
-    for words in [format!("{0}..{0} -A", last - 1), "ns/shop".to_owned(), "--deleted --since 1h -n shop".to_owned()] {
+    for words in [format!("{began}..{began} -A"), "ns/shop".to_owned(), "--deleted --since 1h -n shop".to_owned()] {
         let said =
             check(&store, "ann", &format!("undo {words} --dry-run"), 1, &["restore   /registry/namespaces/shop"]);
         assert_eq!(said.matches("\nlost      /registry/secrets/: ").count(), 1, "{said}");
