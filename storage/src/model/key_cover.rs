@@ -119,7 +119,7 @@ mod tests {
             let mut cover = KeyCover::<5>::default();
             let mut added = Vec::new();
             for revision in (1..30).map(Revision) {
-                let key = Vec::from_iter((0..=rng.below(4)).map(|_| b"\0/a\xff"[rng.below(4)]));
+                let key = Vec::from_iter((0..=rng.below(4)).map(|_| *rng.pick(b"\0/a\xff")));
                 cover.add(&key, revision);
                 added.push((key, revision));
                 assert!(cover.0.len() <= 5);

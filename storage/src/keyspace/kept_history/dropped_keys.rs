@@ -37,7 +37,7 @@ impl HistoryView {
             found.keys.add_all(&kept.dropped);
             found.keys.expire(self.oldest_retained());
             let behind = found.upto.max(in_view.cursor).max(self.oldest_retained());
-            self.each_change(behind, in_view.drops_upto, permit, &mut |key, at| {
+            self.each_change(behind, in_view.drops_upto, permit, |key, at| {
                 if let Some(ended) = self.stored_value(key, at.before())?
                     && is_missed(rule, key, &ended)
                     && rule.fate(key, &ended, false) == Fate::Dropped

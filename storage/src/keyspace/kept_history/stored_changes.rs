@@ -20,7 +20,7 @@ impl HistoryView {
         behind: Revision,
         upto: Revision,
         permit: &dyn ReadPermit,
-        visit: &mut dyn FnMut(&[u8], RevisionPair) -> Result<(), Error>,
+        mut visit: impl FnMut(&[u8], RevisionPair) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut last = (behind < upto).then_some(RevisionPair::last_of(behind));
         while let Some(behind) = last {

@@ -103,7 +103,7 @@ impl ServerHandle<'_> {
         let mut has_history = view.oldest_retained() < compacted;
         // The older release has kept some Secrets that the rule does not.
         let behind = if is_first { view.oldest_retained() } else { compacted };
-        view.each_change(behind, upto, permit, &mut |key, at| {
+        view.each_change(behind, upto, permit, |key, at| {
             let [ended, next] = [view.stored_value(key, at.before())?, view.stored_value(key, at)?];
             let is_wanted = |value: &Bytes| !rule.is_foreign(value) || rule.fate(key, value, false) != Fate::Dropped;
             has_history |= ended.iter().chain(&next).any(is_wanted);
