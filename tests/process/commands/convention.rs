@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use kit::support::program::{Run, sternpost};
 use kit::support::server::{Server, free_port};
-use nix::sys::signal::Signal;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{connected, fill};
@@ -156,10 +156,10 @@ async fn the_command_timeout_ends_a_call_that_has_no_limit_of_its_own() {
     let mut stdout = BufReader::new(undo.stdout.take().unwrap());
     // The question ends with `[y/N]`.
     stdout.skip_until(b']').unwrap();
-    server.signal(Signal::SIGSTOP);
+    server.signal(Signal::STOP);
     writeln!(undo.stdin.take().unwrap(), "y").unwrap();
     let ended = undo.wait_with_output().unwrap();
-    server.signal(Signal::SIGCONT);
+    server.signal(Signal::CONT);
 
     let stderr = String::from_utf8_lossy(&ended.stderr);
     assert!(!ended.status.success() && stderr.contains("no answer within 3 seconds"), "{stderr}");

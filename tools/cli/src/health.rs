@@ -45,7 +45,7 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), CommandError> {
     if are_healthy { Ok(()) } else { Err(lines.join("; ").into()) }
 }
 
-/// A probe of Kubernetes or a load balancer must not wait as long as other calls.
+/// The page is both the first answer and the only call, so either flag limits the wait for it.
 fn answer_timeout() -> Duration {
     timeouts::command().unwrap_or_else(timeouts::dial)
 }

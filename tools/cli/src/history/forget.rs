@@ -79,8 +79,9 @@ pub(crate) fn run(args: &ForgetArgs) -> Result<(), CommandError> {
             )
             .into());
         }
-        let json = json!({"had_versions": reply.had_versions, "compacted": reply.compacted, "is_backed_up": reply.is_backed_up});
-conclude(format!("{outcome}; no file has an old value of it any more"), &json);
+        let pb::ForgetResponse { had_versions, compacted, is_backed_up, .. } = reply;
+        let json = json!({"had_versions": had_versions, "compacted": compacted, "is_backed_up": is_backed_up});
+        conclude(format!("{outcome}; no file has an old value of it any more"), &json);
         below.iter().for_each(|below| note(format_args!("note: {below}")));
         Ok(())
     })
