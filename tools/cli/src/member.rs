@@ -79,7 +79,10 @@ fn id_among(members: &[pb::Member], word: &str) -> Result<u64, CommandError> {
     match members.iter().filter(is_meant).collect::<Vec<_>>().as_slice() {
         [only] => Ok(only.id),
         // The list may lag, so the leader decides on an ID.
-        [] => id.ok_or_else(|| format!("no member is named '{word}', and one that has not started has only an ID: `sternpost member list` prints both").into()),
+        [] => id.ok_or_else(|| {
+            let advice = "`sternpost member list` prints the names and IDs";
+            format!("no member is named '{word}', and one that has not started has only an ID: {advice}").into()
+        }),
         several => {
             let ids: Vec<String> = several.iter().map(|member| format!("0{:x} ({})", member.id, member.name)).collect();
             Err(format!("'{word}' means several members, so give one of these IDs: {}", ids.join(", ")).into())

@@ -116,7 +116,8 @@ async fn print_count(client: &Client, request: RangeRequest) -> Result<(), Comma
     console::print_reply(count, &count.into(), &etcdctl_json::reply(counted.header, json!({"count": count})))
 }
 
-/// Prints all pages as one reply, without holding them in memory. A failure leaves it unclosed, so no script takes a part for the whole.
+/// Prints all pages as one reply, without holding them in memory. A failure leaves it unclosed, so no script
+/// takes a part for the whole.
 async fn print_as_etcdctl(client: &mut Client, request: RangeRequest) -> Result<(), CommandError> {
     let mut pages = RangePages::new(request);
     let mut page = pages.next(client).await?;
