@@ -56,7 +56,8 @@ pub(super) async fn join(
     mut client: Client,
 ) -> Result<(Client, JoinedSnapshot), CommandError> {
     let at = need.moments.first().copied();
-    let (file, wanted) = (file.to_owned(), need.clone());
+    let file = file.to_owned();
+    let wanted = need.clone();
     // On another thread, so that the connection answers pings meanwhile.
     let opening =
         tokio::task::spawn_blocking(move || past::of_snapshot(&file, |key| past::is_wanted(&wanted, key), at));
