@@ -37,7 +37,8 @@ fn of_etcdctl(server: &Server, line: &str) -> Value {
 async fn commands_print_only_json_with_either_flag() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().display();
-    let server = Server::start(&["--history-retention=1h", &format!("--backup-to=file://{dir}/bucket")]).await;
+    let bucket = format!("--backup-to=file://{dir}/bucket");
+    let server = Server::start(&["--history-retention=1h", &bucket, "--backup-unencrypted"]).await;
     std::fs::write(folder.path().join("dump"), r#"{"kvs":[{"key":"Yg==","value":"MQ=="}]}"#).unwrap();
 
     for (round, flag) in ["-o json", "-w json"].into_iter().enumerate() {
