@@ -42,14 +42,14 @@ async fn commands_print_only_json_with_either_flag() {
     std::fs::write(folder.path().join("dump"), r#"{"kvs":[{"key":"Yg==","value":"MQ=="}]}"#).unwrap();
 
     for (round, flag) in ["-o json", "-w json"].into_iter().enumerate() {
-        server.run("put a 1").unwrap();
+        let first = server.run("put a 1 --print-revision").unwrap();
         for line in [
             "put a 2 --prev-kv",
             "get a",
             "ls",
             "show a",
             "history a",
-            "diff a --from 1",
+            &format!("diff a --from {first}"),
             "undo a --dry-run",
             "undo a --yes",
             &format!("load {dir}/dump"),
