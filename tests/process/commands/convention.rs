@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use kit::support::program::{Run, sternpost};
 use kit::support::server::{Server, free_port};
-use nix::sys::signal::Signal;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{connected, fill};
@@ -37,18 +37,19 @@ fn of_etcdctl(server: &Server, line: &str) -> Value {
 async fn commands_print_only_json_with_either_flag() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().display();
-    let server = Server::start(&["--history-retention=1h", &format!("--backup-to=file://{dir}/bucket")]).await;
+    let bucket = format!("--backup-to=file://{dir}/bucket");
+    let server = Server::start(&["--history-retention=1h", &bucket, "--backup-unencrypted"]).await;
     std::fs::write(folder.path().join("dump"), r#"{"kvs":[{"key":"Yg==","value":"MQ=="}]}"#).unwrap();
 
     for (round, flag) in ["-o json", "-w json"].into_iter().enumerate() {
-        server.run("put a 1").unwrap();
+        let first = server.run("put a 1 --print-revision").unwrap();
         for line in [
             "put a 2 --prev-kv",
             "get a",
             "ls",
             "show a",
             "history a",
-            "diff a --from 1",
+            &format!("diff a --from {first}"),
             "undo a --dry-run",
             "undo a --yes",
             &format!("load {dir}/dump"),
@@ -156,10 +157,10 @@ async fn the_command_timeout_ends_a_call_that_has_no_limit_of_its_own() {
     let mut stdout = BufReader::new(undo.stdout.take().unwrap());
     // The question ends with `[y/N]`.
     stdout.skip_until(b']').unwrap();
-    server.signal(Signal::SIGSTOP);
+    server.signal(Signal::STOP);
     writeln!(undo.stdin.take().unwrap(), "y").unwrap();
     let ended = undo.wait_with_output().unwrap();
-    server.signal(Signal::SIGCONT);
+    server.signal(Signal::CONT);
 
     let stderr = String::from_utf8_lossy(&ended.stderr);
     assert!(!ended.status.success() && stderr.contains("no answer within 3 seconds"), "{stderr}");
