@@ -197,7 +197,7 @@ pub fn bad_top_request(why: &str) -> Status {
 
 /// A server has left a command's call unanswered for so long.
 pub fn no_answer(timeout: std::time::Duration) -> Status {
-    Status::deadline_exceeded(format!("no answer within {} seconds", timeout.as_secs()))
+    Status::deadline_exceeded(format!("no answer within {} seconds", timeout.as_secs_f64()))
 }
 
 /// The failure of a connection to a server.

@@ -9,7 +9,7 @@ use clap::Subcommand;
 use cluster::{MemberTable, RaftStore, StoppedLog};
 use storage::{Environment, Error, MemberId, SnapshotInfo, SnapshotStream, StoppedMember};
 
-use crate::console::summarize;
+use crate::console::conclude_with_figures;
 use crate::error::CommandError;
 use crate::{snapshot, snapshot_file, verify};
 use comparison::MemberReport;
@@ -65,7 +65,7 @@ pub(super) fn run(ExportCommand::Etcd { file, data_dir: dir, report }: &ExportCo
 
     // As after a salvage with losses, the file stays: it may be the best copy that is left.
     let Some(loss) = lost_end else { return Ok(summary) };
-    summarize(summary);
+    conclude_with_figures(summary);
     Err(format!("{loss}; the file is written, but may lack the last writes: prefer another member's export").into())
 }
 
