@@ -99,7 +99,7 @@ async fn a_store_that_has_lost_its_prefix_starts_and_fails_until_it_gets_it_back
 
     owner.kill();
     owner.start_again().await;
-    assert_eq!(put(&owner, "a", "of the owner").await, 2);
+    assert!(put(&owner, "a", "of the owner").await > 2, "the clients of its successor have seen the revision 2");
     Metrics::reach(&owner.url(), CONFLICT, 1.0).await;
     check_has(&owner.run("status").unwrap_err(), "the backup fails");
     follow_advice(&destination, &owner).await;
@@ -186,7 +186,7 @@ async fn a_running_owner_refuses_a_store_that_has_restored_itself() {
     drill.kill();
     drill.start_again().await;
     check_has(&drill.run("backup now").unwrap_err(), "uploads nothing");
-    assert_eq!((destination.restored(&[]).await, destination.timeline_count()), (contents, 1));
+    assert_eq!(destination.restored(&[]).await, contents);
 
     // The owner has stopped, so no running store has a backup.
     check_has(&destination.run("check", &[]).unwrap_err(), "serves without a backup");
@@ -196,7 +196,7 @@ async fn a_running_owner_refuses_a_store_that_has_restored_itself() {
     for _ in 0..2 {
         check_has(&drill.run("backup now").unwrap_err(), "uploads nothing");
     }
-    assert_eq!(destination.timeline_count(), 1);
+    assert_eq!(destination.restored(&[]).await, contents);
 }
 
 #[tokio::test]

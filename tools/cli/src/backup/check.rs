@@ -57,7 +57,8 @@ fn attempt(
     max_age: Duration,
 ) -> Result<Option<String>, CommandError> {
     let catalog = source.bucket.complete(source.catalog()?, since_ms).map_err(explain)?;
-    let owner_fault = if chosen.is_none() { catalog.owner_fault() } else { None };
+    let owner_fault =
+        if chosen.is_none() { super::owner::lasting_fault(&source.bucket, &catalog).map_err(explain)? } else { None };
     let mut faults = Vec::from_iter(owner_fault.map(|fault| fault.to_string()));
     let is_checked = |timeline: &&TimelineObjects| {
         catalog.ownership.is_current(timeline.id) && chosen.is_none_or(|id| id == timeline.id)

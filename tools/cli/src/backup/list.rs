@@ -21,7 +21,8 @@ pub(super) fn run(source: &BackupSource) -> Result<(), CommandError> {
     }
 
     conclude(texts.join("\n\n"), &json!({"timelines": objects}));
-    catalog.owner_fault().map_or(Ok(()), |fault| Err(fault.to_string().into()))
+    let fault = super::owner::lasting_fault(&source.bucket, &catalog).map_err(explain)?;
+    fault.map_or(Ok(()), |fault| Err(fault.to_string().into()))
 }
 
 fn timeline_json(source: &BackupSource, catalog: &Catalog, timeline: &TimelineObjects) -> Result<Value, CommandError> {

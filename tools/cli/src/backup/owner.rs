@@ -1,10 +1,26 @@
-//! Finds out whether a backup is that of the server whose past it is to show.
+//! Finds out whose backup a prefix has: whether its owner is clear, and is the server whose past it is to show.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use archive::{ArchiveError, Bucket, Catalog, TimelineId};
+use archive::{ArchiveError, Bucket, Catalog, OwnerFault, TimelineId};
 use rpc_wire::pb::etcdserverpb::{MemberListRequest, MemberListResponse};
 use tools_history_client::ApiClient;
+
+/// A running owner answers another store's question within this time.
+const ANSWER_WAIT: Duration = Duration::from_secs(3);
+
+/// As `Catalog::owner_fault`, but gives the owner time to answer an open question. Errors: `Bucket`.
+pub(super) fn lasting_fault(bucket: &Bucket, catalog: &Catalog) -> Result<Option<OwnerFault>, ArchiveError> {
+    let fault = catalog.owner_fault();
+    if let Some(OwnerFault::Applicant(_)) = fault {
+        std::thread::sleep(ANSWER_WAIT);
+        if bucket.claims()?.since(&catalog.claims).next().is_some() {
+            return Ok(None);
+        }
+    }
+    Ok(fault)
+}
 
 /// The id of the server's cluster in hex; `None` if the server does not tell it.
 pub(super) async fn cluster_of(live: &ApiClient) -> Option<String> {

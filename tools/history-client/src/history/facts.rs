@@ -223,7 +223,8 @@ impl ObjectFacts {
 
     /// The owner whose controller has most likely deleted it. Of the claims, controllers delete only those of a pod.
     pub(crate) fn deleting_owner(&self, folder: &str) -> Option<&OwnerLink> {
-        self.owners.iter().find(|owner| !self.is_manual && (folder != CLAIMS || owner.kind == "Pod"))
+        let is_in_charge = |owner: &&OwnerLink| !self.is_manual || (owner.is_controller && !self.has_manual_owners);
+        self.owners.iter().filter(is_in_charge).find(|owner| folder != CLAIMS || owner.kind == "Pod")
     }
 
     pub(crate) fn owner_uids(&self) -> impl Iterator<Item = &str> {

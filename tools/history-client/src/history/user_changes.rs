@@ -58,10 +58,11 @@ impl ChangeStory {
         } else {
             !facts.owners.is_empty() && !is_of_person
         };
+        let reversal = if is_deletion { ActionKind::Revive } else { ActionKind::Delete };
         let is_of_kubernetes = key == COMPACTION_KEY
             || is_of_owner
             || are_controllers(&self.changes.authors)
-            || facts.upkeep(folder, ActionKind::Delete).is_some()
+            || facts.upkeep(folder, reversal).is_some()
             || facts.may_be_routine(folder)
             || (facts.is_opaque && ["replicasets", "controllerrevisions"].contains(&folder))
             || (is_deletion && facts.is_finished)

@@ -50,15 +50,6 @@ pub(super) async fn each_difference(
         if may_hide_keys {
             seen.insert(key.clone());
         }
-        // A plain key that looks new may have had an earlier life, which is not kept.
-        if let Some(gap) = gaps.iter().find(|gap| gap.is_of_other_keys)
-            && scope.delete_new
-            && change.before.is_none()
-            && selection.cluster_of(&key).is_none()
-        {
-            visit(KeyFinding::Lost(key, LossReason::Gap(gap.begins)));
-            continue;
-        }
         if !change.before_is_corrupt && !change.after_is_corrupt {
             let is_terminating = |kv: &KeyValue| ObjectFacts::of(&kv.value).is_terminating;
             let was_going =
@@ -70,7 +61,9 @@ pub(super) async fn each_difference(
             }
             continue;
         }
-        let is_wanted = if change.before.is_some() { scope.changed } else { scope.delete_new };
+        // A key that looks new may have had an earlier life, which is not kept.
+        let looks_new = change.after.as_ref().is_some_and(|living| living.create_revision > scope.to);
+        let is_wanted = (change.before.is_some() && scope.changed) || (looks_new && scope.delete_new);
         if (change.after.is_none() || is_wanted) && !selection.is_ephemeral(&key) {
             visit(KeyFinding::Lost(key, LossReason::of_unreadable(&change)));
         }
