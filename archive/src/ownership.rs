@@ -297,11 +297,13 @@ impl Catalog {
     }
 
     /// The highest point that the store of a timeline has reached: in that timeline, or in one that has replaced it.
-    /// A successor that was restored from a snapshot file has no parent.
+    /// A successor that was restored from a snapshot file has no parent, but begins above the end of this one.
     pub fn end_of_lineage(&self, timeline: TimelineId) -> Option<Point> {
         let ownership = &self.ownership;
         let has_replaced = |owner: &TimelineId| {
-            let is_successor = ownership.succession.contains(&timeline)
+            let first = self.timeline(*owner).and_then(|own| own.objects.first()).map(|first| first.name.end.revision);
+            let begins_above = first > self.end_of(timeline).map(|end| end.revision);
+            let is_successor = (ownership.was_current(timeline) && begins_above)
                 || ownership.ancestors(*owner).any(|ancestor| ancestor == timeline);
             is_successor && !ownership.is_current(timeline)
         };

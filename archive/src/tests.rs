@@ -302,13 +302,16 @@ fn a_store_that_waits_for_the_prefix_is_a_fault_until_the_owner_or_an_operator_a
 }
 
 #[test]
-fn a_lineage_includes_the_timeline_that_has_replaced_it_and_no_rival() {
+fn a_lineage_includes_the_timeline_that_has_replaced_it_and_no_rival_or_stranger() {
     let names = [full_snapshot(1, 10), incremental(2, 2, 20), of_timeline(2, full_snapshot(90, 30))];
     let end = |children: &[u32], claim| claimed(&names, children, &[claim]).end_of_lineage(timeline(1));
     let hand_over = Claim::HandOver(Some(timeline(2)));
 
     assert_eq!([end(&[2], hand_over), end(&[], hand_over)], [Some(point(90, 30)); 2]);
     assert_eq!(end(&[2], Claim::Contest(timeline(2))), Some(point(2, 20)));
+
+    let began_empty = [&names[..2], &[of_timeline(2, full_snapshot(1, 25)), names[2]]].concat();
+    assert_eq!(claimed(&began_empty, &[], &[hand_over]).end_of_lineage(timeline(1)), Some(point(2, 20)));
 }
 
 #[test]

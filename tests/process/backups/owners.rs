@@ -82,6 +82,8 @@ async fn a_store_that_has_lost_its_prefix_starts_and_fails_until_it_gets_it_back
     let destination = Destination::directory();
     let mut owner = destination.start(&[]).await;
     owner.await_line("the backup lies on the disk of the data directory").await;
+    put(&owner, "first", "of the owner").await;
+    upload(&owner, "");
     let mut stranger = Server::start(&["--ballast-bytes=1048576"]).await;
     put(&stranger, "a", "of the stranger").await;
     stranger.kill();
@@ -99,7 +101,7 @@ async fn a_store_that_has_lost_its_prefix_starts_and_fails_until_it_gets_it_back
 
     owner.kill();
     owner.start_again().await;
-    assert!(put(&owner, "a", "of the owner").await > 2, "the clients of its successor have seen the revision 2");
+    assert_eq!(put(&owner, "a", "of the owner").await, 3);
     Metrics::reach(&owner.url(), CONFLICT, 1.0).await;
     check_has(&owner.run("status").unwrap_err(), "the backup fails");
     follow_advice(&destination, &owner).await;
