@@ -88,7 +88,9 @@ pub(crate) fn compare(paths: &[PathBuf]) -> Result<(), CommandError> {
 /// This is Raft's election: of a quorum's logs, the furthest has every committed entry. The highest revision would not
 /// do, because a deposed leader may have logged many writes that nobody else has.
 fn choose(reports: &[MemberReport]) -> Result<&MemberReport, NoChoice> {
-    let furthest = reports.iter().max_by_key(|report| (report.raft_term, report.raft_index, report.is_whole));
+    // The name breaks a tie, so that the order of the files does not.
+    let furthest =
+        reports.iter().max_by_key(|report| (report.raft_term, report.raft_index, report.is_whole, &report.name));
     let furthest = furthest.ok_or(NoChoice::Empty)?;
 
     let mut seen = BTreeSet::new();
