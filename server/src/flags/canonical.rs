@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use compaction::Policy;
 use text::{duration, number, size};
 
 use super::grammar::{Given, switch};
+use super::settings::Settings;
 use super::table::{EFFECTIVE, Flag, Kind};
 
 /// The flags in which the members of a cluster must agree. Otherwise a client's result depends on the member that it
 /// calls, or on the leader.
-const SHARED: [&str; 11] = [
-    "auto-compaction-mode",
-    "auto-compaction-retention",
+const SHARED: [&str; 8] = [
     "election-timeout",
     "heartbeat-interval",
     "history-max-bytes",
@@ -21,13 +21,21 @@ const SHARED: [&str; 11] = [
     "history-skip",
     "max-request-bytes",
     "max-txn-ops",
-    "quota-backend-bytes",
 ];
 
-/// The values of those flags, by name.
-pub(super) fn shared_flags(given: &Given) -> BTreeMap<String, String> {
+/// The values of those flags by name, and of two more whose spelling does not tell their meaning.
+pub(super) fn shared_flags(given: &Given, settings: &Settings) -> BTreeMap<String, String> {
+    let quota = settings.storage.quota_bytes.map_or_else(|| "none".to_owned(), |bytes| bytes.to_string());
+    let retention = match settings.retention {
+        Policy::KeepAll => "none".to_owned(),
+        Policy::Age(period) => duration::go_text(period),
+        Policy::Revisions(count) => format!("{count} revisions"),
+    };
+
     let shared = EFFECTIVE.iter().filter(|flag| SHARED.contains(&flag.name));
-    shared.map(|flag| (flag.name.to_owned(), in_force(flag, given))).collect()
+    let shared = shared.map(|flag| (flag.name, in_force(flag, given)));
+    let all = shared.chain([("quota-backend-bytes", quota), ("auto-compaction-retention", retention)]);
+    all.map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 pub(super) fn in_force(flag: &Flag, given: &Given) -> String {

@@ -149,7 +149,7 @@ fn survey(
     let connections_max = obstacles.record(connections_max()).unwrap_or_default();
     let (mut settings, member) = settings::build(&matches, connections_max, warnings, own, &mut obstacles);
     settings.without_effect = without_effect;
-    settings.shared_flags = canonical::shared_flags(&given);
+    settings.shared_flags = canonical::shared_flags(&given, &settings);
     settings.adoption.is_typed = is_adoption_typed;
     settings.root_password = obstacles.record(root_password::read(variables)).flatten();
     check_no_discovery(&given, &settings.data_dir, &mut obstacles);

@@ -2,7 +2,7 @@
 
 use std::net::{SocketAddr, ToSocketAddrs};
 
-use rpc_net::edge::member_url::{MemberUrl, certified_host, resolvable_host};
+use rpc_net::edge::member_url::{InitialClusterError, MemberUrl, certified_host, resolvable_host};
 use rpc_net::edge::{Address, Endpoint, Serves, host_name};
 
 /// Reads a comma-separated list of URLs to listen on; a repeated one counts once.
@@ -41,13 +41,15 @@ pub(super) fn host(url: &str) -> Option<String> {
 
 /// Reads a comma-separated list of advertised URLs.
 pub(super) fn advertised(list: &str) -> Result<Vec<String>, String> {
-    text::flag::items(list)
-        .map(|url| advertised_one(url).ok_or_else(|| format!("{url:?} is not a URL such as http://10.0.0.1:2379")))
-        .collect()
+    text::flag::items(list).map(advertised_one).collect()
 }
 
-fn advertised_one(url: &str) -> Option<String> {
-    (!MemberUrl::parse(url)?.address.is_empty()).then(|| url.to_owned())
+fn advertised_one(url: &str) -> Result<String, String> {
+    match MemberUrl::parse(url) {
+        Some(parts) if parts.lacks_brackets() => Err(InitialClusterError::NoBrackets(url.to_owned()).to_string()),
+        Some(parts) if !parts.address.is_empty() => Ok(url.to_owned()),
+        _ => Err(format!("{url:?} is not a URL such as http://10.0.0.1:2379")),
+    }
 }
 
 /// An address, and whether connections to it begin with a TLS handshake.
@@ -156,5 +158,6 @@ mod tests {
             Ok(vec!["https://a.example:1".to_owned(), "http://b:2".to_owned()])
         );
         assert!(advertised("a.example:1").is_err());
+        assert!(advertised("http://::1:2379").is_err_and(|why| why.contains("brackets")));
     }
 }

@@ -136,6 +136,7 @@ async fn members_with_mutual_tls_admit_only_their_own() {
         let mut client = fleet.client(2).await;
         let lease = eventually(async || client.lease_grant(60, None).await).await.id();
         eventually(async || client.lease_keep_alive(lease).await.map(drop)).await;
+        check_refusal(client.member_add(["https://127.0.0.1:1"], None).await, "unhealthy cluster");
         let is_whole = |status: &String| !status.contains("is down");
         eventually(async || fleet.servers[2].run("status").ok().filter(is_whole).ok_or("members are down")).await;
 

@@ -302,17 +302,17 @@ async fn a_restart_for_a_copy_runs_the_same_program_and_finds_members_that_have_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_founder_with_other_flags_does_not_stop_the_majority() {
-    for is_token_wrong in [false, true] {
+    for missing in [None, Some(1), Some(2)] {
         let mut fleet = Fleet::default();
         for _ in 0..3 {
             fleet.prepare("http", &[]).await;
         }
         let all = fleet.initial_cluster();
         fleet.servers.iter_mut().for_each(|server| server.give(&[&all]));
-        let short_list = format!("--initial-cluster={}", all.split_once(',').unwrap().1);
-        fleet.servers[2].give(&[if is_token_wrong { "--initial-cluster-token=other" } else { &short_list }]);
+        let short_list = |missing: usize| format!("--initial-cluster={}", all.splitn(missing + 1, ',').last().unwrap());
+        fleet.servers[2].give(&[&missing.map_or("--initial-cluster-token=other".to_owned(), short_list)]);
         fleet.servers[2].spawn();
-        fleet.servers[2].await_line("a member cannot be reached").await;
+        fleet.servers[2].await_line(if missing == Some(2) { "ready to serve" } else { "cannot be reached" }).await;
 
         fleet.start(&[0, 1]).await;
         fleet.put(0, "a", "1").await;

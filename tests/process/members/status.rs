@@ -56,7 +56,7 @@ async fn status_names_a_flag_that_differs_but_no_other_spelling() {
     for flags in [["--history-retention=24h", "--max-txn-ops=128"], ["--history-retention=1440m", "--max-txn-ops=99"]] {
         fleet.prepare("http", &flags).await;
     }
-    fleet.prepare("http", &["--history-retention=24h"]).await;
+    fleet.prepare("http", &["--history-retention=24h", "--quota-backend-bytes=2147483648"]).await;
     fleet.start_initial_members().await;
 
     let is_whole = |status: &String| status.contains(r#""128" at m0, m2; "99" at m1"#);

@@ -25,6 +25,11 @@ writer_goes_on
 stop b KILL
 stop c
 for name in a b c; do block export NAME=$name DIR=$name.data; done
+refused sternpost export etcd other.db --data-dir a.data --report a.db
+refused sternpost export etcd same.db --data-dir a.data --report ./same.db
+cp a.json stale.json
+refused sternpost export etcd other.db --data-dir missing.data --report stale.json
+refused test -e stale.json
 refused sternpost hand-back --compare a.json 2>refusal
 grep 'only 1 of 3 voters' refusal
 refused sternpost hand-back --compare a.db b.db 2>refusal

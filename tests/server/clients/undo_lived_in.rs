@@ -330,16 +330,16 @@ async fn a_namespace_that_a_colleague_has_made_again_stays_theirs_and_gets_its_o
 
 #[tokio::test]
 async fn what_a_person_has_added_to_the_objects_of_controllers_returns() {
-    let account = |metadata, data| stored("serviceaccounts", "ServiceAccount", "shop/default", metadata, data);
+    let account = stored("serviceaccounts", "ServiceAccount", "shop/default", json!({}), "");
     let mut store = shop_with(&[
-        account(by_kubectl(), "pull secrets"),
+        account.replace(r#""kind":"#, r#""imagePullSecrets":[{"name":"pull secrets"}],"kind":"#),
         stored("statefulsets", "StatefulSet", "shop/db", json!({}), ""),
         stored("persistentvolumeclaims", "PersistentVolumeClaim", "shop/data", controlled_by("StatefulSet", "db"), ""),
         stored("services/specs", "Service", "shop/outside", by_kubectl(), ""),
         stored("services/endpoints", "Endpoints", "shop/outside", by_kubectl(), "10.0.0.9"),
     ])
     .await;
-    let blank = account(json!({}), "").replace(r#""uid":"default""#, r#""uid":"new""#);
+    let blank = account.replace(r#""uid":"default""#, r#""uid":"new""#);
     let first = write_all(&mut store.client, &[deleted("serviceaccounts")]).await;
     let last = write_all(&mut store.client, &[blank, deleted("persistentvolumeclaims")]).await;
     write_all(&mut store.client, &[deleted("services/specs"), deleted("services/endpoints")]).await;
@@ -383,4 +383,14 @@ async fn two_deletions_and_the_creation_between_them_are_undone_newest_first() {
         check(&store, "ann", &format!("undo {revision}..{revision} /app/a --yes"), 0, &["wrote 1 key"]);
     }
     assert_eq!(store.client.get("/app/a", None).await.unwrap().kvs()[0].value(), b"good");
+}
+
+#[tokio::test]
+async fn an_item_that_takes_the_place_of_a_removed_one_does_not_replace_it() {
+    let hosts =
+        |items: &[&str]| format!("/app/a={}", json!({"hosts": Vec::from_iter(items.iter().map(|n| json!({"n": n})))}));
+    let mut store = lived_in("/app/", &[hosts(&["a", "b"])]).await;
+    let bad = write_all(&mut store.client, &[hosts(&["a"])]).await;
+    write_all(&mut store.client, &[hosts(&["a", "c"])]).await;
+    check(&store, "ann", &format!("undo {bad}..{bad} /app/a --yes"), 1, &["conflict"]);
 }

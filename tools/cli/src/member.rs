@@ -96,7 +96,9 @@ async fn find(client: &Client, word: &str) -> Result<u64, CommandError> {
 
 /// Why a value of `--peer-urls` is refused.
 #[derive(Debug, thiserror::Error)]
-#[error("write a URL with scheme, host and port, and without a path, such as https://10.0.0.1:2380")]
+#[error(
+    "write a URL with scheme, host and port, and without a path, such as https://10.0.0.1:2380; an IPv6 address needs brackets"
+)]
 struct BadPeerUrl;
 
 /// etcd leaves this check to its clients: after an update to a malformed URL, its other members crash at every start.

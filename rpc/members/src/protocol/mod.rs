@@ -102,7 +102,7 @@ pub enum PeerQuestion {
     Reply(u64, Bytes),
     /// What the receiver's files and flags add to its `Condition`.
     Profile,
-    /// Whether the receiver waits to found a cluster, and has no data. Any caller may ask.
+    /// Whether the receiver has no data, and has never had a leader beside another member. Any caller may ask.
     IsFounding,
 }
 

@@ -222,7 +222,9 @@ impl Membership {
             PeerQuestion::IsFounding => {
                 let view = self.view();
                 let never_served = view.standing.leader.is_none() && view.table.edition == 0;
-                Some(PeerAnswer::IsFounding(never_served && keyspace.revision() <= Revision::FIRST))
+                let is_empty = keyspace.revision() <= Revision::FIRST && !keyspace.server().access().is_enabled();
+                // A founder that lists only itself is elected at once.
+                Some(PeerAnswer::IsFounding(is_empty && (never_served || self.was_always_alone())))
             }
             PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),
             PeerQuestion::Leave(id) => self.grant_leave(id).await.then_some(PeerAnswer::LeaveGranted),

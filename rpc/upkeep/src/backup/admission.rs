@@ -40,6 +40,11 @@ pub(super) struct Denial {
 }
 
 impl Denial {
+    pub(super) fn begin() -> Denial {
+        let now = Instant::now();
+        Denial { began: now, asked: now }
+    }
+
     fn is_question_due(self) -> bool {
         self.asked.elapsed() >= (self.asked - self.began).clamp(REFUSAL_WAIT, QUESTION_PAUSE_MAX)
     }
@@ -236,7 +241,6 @@ impl AdmissionAttempt<'_> {
     fn deny(&self, assessment: &Assessment) -> Result<String, ArchiveError> {
         let catalog = &assessment.catalog;
         let denial = *self.work.denial.lock();
-        let now = Instant::now();
         let timeline = match assessment.origin {
             StoreOrigin::Writes(timeline) => {
                 // An operator has decided about a former owner. An open question needs no second one.
@@ -245,7 +249,7 @@ impl AdmissionAttempt<'_> {
                     || catalog.claims.applicant().is_some();
                 if !is_settled && denial.is_none_or(Denial::is_question_due) {
                     self.claim(catalog, Claim::Ask { timeline, resumes: None })?;
-                    *self.work.denial.lock() = denial.map(|denial| Denial { asked: now, ..denial });
+                    *self.work.denial.lock() = denial.map(|denial| Denial { asked: Instant::now(), ..denial });
                 }
                 timeline
             }
@@ -257,7 +261,7 @@ impl AdmissionAttempt<'_> {
                 timeline
             }
         };
-        self.work.denial.lock().get_or_insert(Denial { began: now, asked: now });
+        self.work.denial.lock().get_or_insert_with(Denial::begin);
         Ok(self.work.settings.conflict_for(catalog, timeline).unwrap_or_default())
     }
 

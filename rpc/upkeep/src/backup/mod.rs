@@ -175,6 +175,13 @@ impl BackupWork {
         let is_stopping = self.is_stopping.load(Ordering::Relaxed);
         match role {
             Role::Follower if leads && !is_stopping => {
+                // The store may have been denied under another leader.
+                let was_denied = self.shared.read(|state| {
+                    state.timeline.is_some() && state.extent.failure.is_some() && state.extent.success_ms == 0
+                });
+                if was_denied {
+                    self.denial.lock().get_or_insert_with(admission::Denial::begin);
+                }
                 self.shared.set_writer(true);
                 *self.candidate.lock() = None;
                 Role::Starting(WriterStart::new(self))

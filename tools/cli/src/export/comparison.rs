@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use objects::escaped_line;
@@ -51,7 +52,17 @@ enum NoChoice {
 impl MemberReport {
     pub(super) fn write(&self, path: &Path) -> Result<(), CommandError> {
         let json = serde_json::to_string_pretty(self).map_err(|error| error.to_string())?;
-        Ok(fs::write(path, json + "\n").map_err(|error| format!("writing {}: {error}", path.display()))?)
+        let written = fs::File::create_new(path).and_then(|mut file| writeln!(file, "{json}"));
+        Ok(written.map_err(|error| format!("writing {}: {error}; give --report another name", path.display()))?)
+    }
+
+    /// After an export that fails, an earlier report would pass for a current one. Any other file stays.
+    pub(super) fn remove_earlier(path: &Path) -> Result<(), CommandError> {
+        if !path.exists() {
+            return Ok(());
+        }
+        MemberReport::read(path).map_err(|error| format!("{error}; give --report another name"))?;
+        Ok(fs::remove_file(path).map_err(|error| format!("removing {}: {error}", path.display()))?)
     }
 
     fn read(path: &Path) -> Result<MemberReport, CommandError> {

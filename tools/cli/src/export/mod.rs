@@ -35,10 +35,8 @@ pub(super) enum ExportCommand {
 /// Exports and returns the summary line.
 pub(super) fn run(ExportCommand::Etcd { file, data_dir: dir, report }: &ExportCommand) -> Result<String, CommandError> {
     let begun = Instant::now();
+    report.as_deref().map_or(Ok(()), MemberReport::remove_earlier)?;
     let Export { mut stream, member, lost_end } = begin(dir).map_err(|error| verify::with_next_step(&error, dir))?;
-    if report.as_ref() == Some(file) {
-        return Err(CommandError::Usage("--report would replace the snapshot; give it another name".into()));
-    }
     if report.is_some() && member.is_none() {
         return Err("a single node has nothing to compare with; leave --report out".into());
     }

@@ -1,5 +1,6 @@
 //! `sternpost undo`: prints a plan, asks, and writes it.
 
+use std::collections::HashSet;
 use std::fmt::Display;
 use std::io::{Write, stderr};
 
@@ -306,8 +307,11 @@ fn print_commands(inquiry: &HistoryRun<'_>, opening: &str, commands: &[Suggested
     }
 
     summarize(opening.to_owned());
-    for command in commands {
-        summarize(format!("  {}", inquiry.command_line(command)));
+    // A key may have two reasons for the same command.
+    let mut printed = HashSet::new();
+    for line in commands.iter().map(|command| inquiry.command_line(command)).filter(|line| printed.insert(line.clone()))
+    {
+        summarize(format!("  {line}"));
     }
 }
 

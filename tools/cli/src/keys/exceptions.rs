@@ -2,7 +2,7 @@
 //!
 //! A dump may be of etcd, or of several clusters. So each key and its value tell its type, and no history is asked.
 
-use objects::keys::{KubeRegistry, ObjectKey};
+use objects::keys::{KubeRegistry, NAMESPACES, ObjectKey};
 use objects::{ObjectIdentity, StoredValue, escaped_line};
 use rpc_wire::pb::mvccpb::KeyValue;
 
@@ -43,6 +43,9 @@ fn means(word: &str, stored: &KeyValue, value: &StoredValue) -> bool {
 
     let Ok(key) = str::from_utf8(&stored.key) else { return false };
     let (kind, name) = word.split_once('/').map_or((word, None), |(kind, name)| (kind, Some(name)));
+    if KubeRegistry::folder_of(kind) == Some(NAMESPACES) && name.is_some_and(|name| is_in_namespace(key, value, name)) {
+        return true;
+    }
     if kind.is_empty() || name.is_some_and(|name| key.rsplit('/').next() != Some(name)) {
         return false;
     }
@@ -56,6 +59,14 @@ fn means(word: &str, stored: &KeyValue, value: &StoredValue) -> bool {
         }
         StoredValue::Opaque => folder_from_end(key).is_some_and(|folder| is_meant(&folder)),
         StoredValue::Other => is_meant(KubeRegistry::new(KubeRegistry::STANDARD).folder(key.as_bytes())),
+    }
+}
+
+fn is_in_namespace(key: &str, value: &StoredValue, namespace: &str) -> bool {
+    match value {
+        StoredValue::Object(object) => object.namespace == namespace,
+        StoredValue::Opaque => key.rsplit('/').nth(1) == Some(namespace),
+        StoredValue::Other => false,
     }
 }
 
@@ -99,10 +110,10 @@ mod tests {
             (
                 "/registry/secrets/shop/db",
                 secret,
-                "secrets Secret secret/db /registry/secrets/",
+                "secrets Secret secret/db /registry/secrets/ ns/shop",
                 "cm secret/x /registry",
             ),
-            ("/tenants/a/secrets/shop/db", encrypted, "secrets secret/db", "shop a"),
+            ("/tenants/a/secrets/shop/db", encrypted, "secrets secret/db ns/shop", "shop a ns/db"),
             ("/kubernetes.io/secrets/shop/db", encrypted, "secrets", "shop"),
             ("/registry/core/secrets/root/shop/db", secret, "secrets", "cm"),
             ("/registry/core/secrets/root/shop/db", encrypted, "secrets", "root"),

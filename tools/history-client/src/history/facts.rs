@@ -29,6 +29,9 @@ pub(crate) enum Upkeep {
 
 /// Kubernetes makes these in a namespace as soon as it is active, which would fail the guards of a later transaction.
 pub(crate) const MADE_AT_ONCE: [(&str, &str); 2] = [("configmaps", "kube-root-ca.crt"), ("serviceaccounts", "default")];
+/// What people add to a ServiceAccount. One that Kubernetes has made names no field managers, even after an edit.
+const ACCOUNT_SETTINGS: [&str; 4] =
+    ["/imagePullSecrets/0", "/automountServiceAccountToken", "/metadata/labels", "/metadata/annotations"];
 pub(crate) const CLAIMS: &str = "persistentvolumeclaims";
 pub(crate) const VOLUMES: &str = "persistentvolumes";
 /// The marks of an API group's APIService, and of the default rules of API priority and fairness.
@@ -76,6 +79,8 @@ pub(crate) struct ObjectFacts {
     pub(crate) ephemeral: Option<Ephemeral>,
     /// It is a Secret that Kubernetes deletes while its ServiceAccount is missing.
     pub(crate) is_account_token: bool,
+    /// As the ServiceAccount `default`, whether it has anything that Kubernetes does not make again.
+    pub(crate) is_custom_account: Option<bool>,
     /// As a Job or a CronJob, it is neither finished nor suspended.
     pub(crate) has_work_left: bool,
     /// It is a Job or a pod that has ended.
@@ -187,6 +192,8 @@ impl ObjectFacts {
             },
             claim_uid: text(object, "/spec/claimRef/uid").into(),
             data_hash: None,
+            is_custom_account: (identity.kind == "ServiceAccount" && identity.name == "default")
+                .then(|| ACCOUNT_SETTINGS.iter().any(|path| value_at(object, path).is_some())),
             is_secret: identity.is_secret(),
             is_namespace: identity.kind == "Namespace" && identity.group().is_empty(),
             ephemeral: Ephemeral::of_object(b"", &identity),
@@ -223,8 +230,7 @@ impl ObjectFacts {
 
     /// The owner whose controller has most likely deleted it. Of the claims, controllers delete only those of a pod.
     pub(crate) fn deleting_owner(&self, folder: &str) -> Option<&OwnerLink> {
-        let is_in_charge = |owner: &&OwnerLink| !self.is_manual || (owner.is_controller && !self.has_manual_owners);
-        self.owners.iter().filter(is_in_charge).find(|owner| folder != CLAIMS || owner.kind == "Pod")
+        self.owners.iter().find(|owner| !self.is_manual && (folder != CLAIMS || owner.kind == "Pod"))
     }
 
     pub(crate) fn owner_uids(&self) -> impl Iterator<Item = &str> {

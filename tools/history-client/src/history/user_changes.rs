@@ -66,7 +66,7 @@ impl ChangeStory {
             || facts.may_be_routine(folder)
             || (facts.is_opaque && ["replicasets", "controllerrevisions"].contains(&folder))
             || (is_deletion && facts.is_finished)
-            || (!is_update && !is_of_person && MADE_AT_ONCE.contains(&(folder, name)));
+            || (!is_update && facts.is_custom_account != Some(true) && MADE_AT_ONCE.contains(&(folder, name)));
         !is_of_kubernetes
     }
 

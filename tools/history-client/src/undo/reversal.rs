@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use objects::{FieldChange, ReadableValue, StoredValue, escaped_line};
+use objects::{FieldChange, ReadableValue, escaped_line};
 use rpc_wire::pb::mvccpb::KeyValue;
 use serde_json::Value;
 
@@ -409,7 +409,12 @@ fn is_replaced(before: Option<&KeyValue>, after: Option<&KeyValue>, living: Opti
     own.retain(|field| !(is_object && is_bookkeeping(field)));
     let has_new_value =
         |own: &FieldChange| later.iter().any(|it| it.path == own.path && !may_build_on(own, it.new.as_ref()));
-    !own.is_empty() && own.iter().all(has_new_value)
+    !own.is_empty() && own.iter().all(|own| !is_in_list(&own.path) && has_new_value(own))
+}
+
+/// True for a path with a position in a list. A later item may have that position without replacing anything.
+fn is_in_list(path: &str) -> bool {
+    path.split('[').skip(1).any(|rest| rest.split_once(']').is_some_and(|(index, _)| index.parse::<usize>().is_ok()))
 }
 
 /// True for a value with parts, and for a number that may have counted on from the changed one towards the earlier one.
@@ -489,14 +494,8 @@ impl ChangeFate {
 
 /// True if Kubernetes has made a namespace's account `default` again, without what a person had added to the deleted one.
 fn is_blank_account(deleted: &KeyValue, later: &KeyValue) -> bool {
-    let is_account = || {
-        let StoredValue::Object(object) = StoredValue::of(&later.value) else { return false };
-        object.kind == "ServiceAccount" && object.name == "default"
-    };
-    later.version == 1
-        && is_account()
-        && ObjectFacts::of(&deleted.value).is_manual
-        && !ObjectFacts::of(&later.value).is_manual
+    let is_custom = |version: &KeyValue| ObjectFacts::of(&version.value).is_custom_account;
+    later.version == 1 && is_custom(later) == Some(false) && is_custom(deleted) == Some(true)
 }
 
 /// True for an object that a tool has made again with all its fields.

@@ -97,7 +97,7 @@ impl Inquiry<'_> {
         self.call(url, PeerGreeting::default(), &PeerQuestion::Members, 3 * self.settings.election)?.into_report()
     }
 
-    /// True if the member at a URL has no data, and its cluster has never had a leader. It may belong to any cluster.
+    /// True if the member at a URL has no data, and has never had a leader beside another. It may belong to any cluster.
     pub(super) fn is_founding_at(&self, url: &str) -> bool {
         let reply = self.call(url, PeerGreeting::default(), &PeerQuestion::IsFounding, 3 * self.settings.election);
         matches!(reply, Ok(PeerReply { first: PeerAnswer::IsFounding(true), .. }))

@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::fmt;
 
 use axum::body::Body;
-use cluster::{PacketReader, packet};
+use cluster::{ChangeRefusal, MemberChange, PacketReader, packet};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
@@ -106,7 +106,13 @@ impl Peers {
         let channel = dial::channel(&url, &self.settings.trust, self.settings.election, Lane::Signals)?;
         let mut questions = dial::call(channel, greeting, &PeerQuestion::CollectQuestions, None).await?;
         let reply = async |number: u64, question: PeerQuestion| {
-            let answer = packet(&answer(question).await);
+            let answer = match question {
+                // The others may refuse this member's calls on purpose. As in etcd, it then changes no membership.
+                PeerQuestion::Change(id, change) if id != from || !matches!(change, MemberChange::Publish(_)) => {
+                    packet(&PeerAnswer::Changed(Err(ChangeRefusal::Unhealthy)))
+                }
+                question => packet(&answer(question).await),
+            };
             self.try_to_ask(from, &PeerQuestion::Reply(number, answer.into())).await
         };
 
