@@ -75,8 +75,8 @@ async fn a_claim_returns_with_its_owner() {
     let claim = object("persistentvolumeclaims/a/data", &controlled_by("web"), "");
     write_all(&mut client, &[web("good", 2), claim, deleted("statefulsets"), deleted("persistent")]).await;
     let told = server.run("history -n a --since 3").unwrap();
-    assert!(told.contains("hidden: 1 write") && server.run("history -n a --since 3 --all").unwrap().contains("a/data"));
-    assert_eq!(follow_advice(&server, &told), ["4..4 -n a statefulsets/web"]);
+    assert!(told.contains("a/data"), "{told}");
+    check(&server, "4..4 -n a sts/web", 0, &["wrote 2 keys"]);
     assert_ne!(text(&mut client, "persistentvolumeclaims/a/data").await, "");
 }
 

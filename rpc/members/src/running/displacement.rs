@@ -61,6 +61,11 @@ impl ServedKeyspace {
         }
     }
 
+    /// True if the keyspace has never had a key, and has no authentication.
+    pub(super) fn is_blank(&self) -> bool {
+        self.keyspace.revision() <= UNWRITTEN && !self.keyspace.server().access().is_enabled()
+    }
+
     /// Gives way if the keyspace is new and the caller means this very server, and returns the reason.
     pub(super) fn hear_other_cluster(&self, greeting: &PeerGreeting) -> Option<String> {
         self.hear(greeting, self.identity.kinship(greeting))

@@ -132,6 +132,10 @@ impl PeerHandler for PortState {
 impl PortState {
     fn answer(&self, greeting: &PeerGreeting, question: &PeerQuestion) -> PeerAnswer {
         let node = self.node.get();
+        if matches!(question, PeerQuestion::IsFounding) {
+            // A founder that lists only itself is a single node.
+            return PeerAnswer::IsFounding(node.is_some_and(|node| node.served.is_blank()));
+        }
         if greeting.cluster == 0 {
             // A new member that was started too early learns that it has to be added.
             let Some(ListeningNode { own, table, .. }) = node else { return PeerAnswer::NotNow };

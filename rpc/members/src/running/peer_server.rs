@@ -10,7 +10,6 @@ use cluster::{ChangeRefusal, Departure, packet};
 use futures_util::{StreamExt, stream};
 use rpc_net::edge::{SameTask, WhenWoken, origin_of};
 use rpc_net::threads::{on_own_thread, until_aligned_tick};
-use storage::Revision;
 use storage::{Error, MemberId};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
@@ -222,9 +221,7 @@ impl Membership {
             PeerQuestion::IsFounding => {
                 let view = self.view();
                 let never_served = view.standing.leader.is_none() && view.table.edition == 0;
-                let is_empty = keyspace.revision() <= Revision::FIRST && !keyspace.server().access().is_enabled();
-                // A founder that lists only itself is elected at once.
-                Some(PeerAnswer::IsFounding(is_empty && (never_served || self.was_always_alone())))
+                Some(PeerAnswer::IsFounding(self.served.is_blank() && (never_served || self.was_always_alone())))
             }
             PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),
             PeerQuestion::Leave(id) => self.grant_leave(id).await.then_some(PeerAnswer::LeaveGranted),
