@@ -230,7 +230,10 @@ impl ObjectFacts {
 
     /// The owner whose controller has most likely deleted it. Of the claims, controllers delete only those of a pod.
     pub(crate) fn deleting_owner(&self, folder: &str) -> Option<&OwnerLink> {
-        self.owners.iter().find(|owner| !self.is_manual && (folder != CLAIMS || owner.kind == "Pod"))
+        // A controller that makes a ConfigMap or a Secret again lacks what a person has added.
+        let controls = |owner: &OwnerLink| owner.is_controller && !self.has_manual_owners && has_status(folder);
+        let mut in_charge = self.owners.iter().filter(|owner| !self.is_manual || controls(owner));
+        in_charge.find(|owner| folder != CLAIMS || owner.kind == "Pod")
     }
 
     pub(crate) fn owner_uids(&self) -> impl Iterator<Item = &str> {
