@@ -11,8 +11,8 @@ const START_SECONDS: u64 = 1;
 /// The members find each other, and elect a leader.
 const MEETING_SECONDS: u64 = 1;
 /// The speed of an import on two cores. The copy to a second member takes about as long again.
-const BYTES_PER_SECOND: u64 = 80 << 20;
-const VERSIONS_PER_SECOND: u64 = 100_000;
+const BYTES_PER_SECOND: u64 = 160 << 20;
+const VERSIONS_PER_SECOND: u64 = 200_000;
 /// A leader among Kubernetes' controllers renews its lease every 2 s, and exits after 10 s without success.
 const LEASE_SECONDS: u64 = 10;
 
