@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use storage_types::Revision;
 
-/// The revision at each of some times, oldest first.
+/// Samples of the current revision, each with its time, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct RevisionAges(VecDeque<(Duration, Revision)>);
 
 impl RevisionAges {
     /// Records the current revision, and forgets the samples that no age up to `age_max` needs.
     pub(crate) fn sample(&mut self, now: Duration, current: Revision, age_max: Duration) {
-        // An idle store needs only the first sample of its revision.
+        // While the store is idle, only the first and the latest sample of its revision are kept.
         if self.0.iter().rev().nth(1).is_some_and(|(_, revision)| *revision == current) {
             self.0.pop_back();
         }
@@ -23,7 +23,7 @@ impl RevisionAges {
         }
     }
 
-    /// The newest revision that had this age at the last sample, or 0 if there is none.
+    /// The newest revision that was at least `age` old at the last sample, or 0 if there is none.
     pub(crate) fn reached_before(&self, age: Duration) -> Revision {
         let Some((now, _)) = self.0.back() else { return Revision(0) };
         let old = self.0.iter().rfind(|(at, _)| at.saturating_add(age) <= *now);

@@ -1,6 +1,6 @@
-//! Tells a compactor whether a store is nearly full, and which revisions are too young to go.
+//! Tells a compactor whether a store is nearly full, and which revisions are too young to compact.
 //!
-//! The store's own compactor uses these for its pace and for the last second; `space.rs` says when it compacts.
+//! The store's own compactor sets its pace by them, and spares the last second. `space.rs` decides when it compacts.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use storage_types::{Revision, SpaceUse};
 
 use crate::ages::RevisionAges;
 
-/// The store is nearly full if less than this share of its limit is free.
+/// The store is nearly full if less than `1 / FREE_SHARE` of its data limit is free.
 const FREE_SHARE: u64 = 8;
-/// The revisions of this time always stay, for a client between its list and its watch.
+/// Revisions younger than this are never compacted early, so that a client can list and then watch.
 const SPARED: Duration = Duration::from_secs(1);
 
-/// True if an early compaction is worth a look.
+/// True if writes wait for space or the store is nearly full, so that an early compaction may be needed.
 pub fn is_near_limit(space: &SpaceUse) -> bool {
     space.writes_wait || space.used_bytes > space.limit.bytes - space.limit.bytes / FREE_SHARE
 }

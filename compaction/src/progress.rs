@@ -1,10 +1,10 @@
-//! Progress: the proposals of retention, their results and durations.
+//! Records the proposals of automatic compaction, with their results and durations.
 
 use std::time::Duration;
 
 use storage_types::Revision;
 
-/// The last results of retention, for logs and metrics. Times are on the clock of the caller, which does not go back.
+/// The latest results of automatic compaction, for logs and metrics. Times are on the caller's monotonic clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// Proposals made.
@@ -49,7 +49,7 @@ impl Progress {
         self.failure = Some(why);
     }
 
-    /// The revision that the sweep has yet to reach; none if it has.
+    /// The accepted revision that the sweep has yet to reach; `None` if the sweep is complete.
     pub fn sweeping(&self) -> Option<Revision> {
         self.accepted.filter(|accepted| self.swept.is_none_or(|swept| swept < *accepted))
     }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 /// Schedules scrubs and limits their speed.
 ///
-/// The first scrub comes a minute after the start, or after one interval if that is less: corruption that ended a
-/// process before is found again soon. Then one begins every interval, or when the one before has ended, if that took
-/// longer.
+/// The first scrub begins a minute after the start, or after one interval if that is shorter. So corruption that ended
+/// the previous process is soon found again. Later scrubs begin once per interval. A scrub that takes longer delays the
+/// next one.
 #[derive(Clone, Copy, Debug)]
 pub struct Scrubbing {
     interval: Duration,
@@ -24,7 +24,7 @@ impl Scrubbing {
     /// The bytes of one step. A flush may wait for one step.
     pub const STEP_BYTES: usize = 1 << 20;
 
-    /// One scrub every `interval`, from `now` on, by any clock that does not go back.
+    /// Schedules one scrub per `interval`. `now` may come from any monotonic clock.
     pub fn new(interval: Duration, now: Duration) -> Scrubbing {
         Scrubbing { interval, next: now + interval.min(FIRST) }
     }
@@ -39,7 +39,7 @@ impl Scrubbing {
         self.next = now + self.interval;
     }
 
-    /// How long to rest after a step.
+    /// The pause after a step that lasted `took` and read `bytes_read`.
     pub fn rest(took: Duration, bytes_read: u64) -> Duration {
         let at_that_speed = Duration::from_micros(bytes_read.saturating_mul(1_000_000) / BYTES_PER_SECOND);
         at_that_speed.saturating_sub(took).max(took * REST)

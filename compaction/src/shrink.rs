@@ -1,4 +1,4 @@
-//! Decides when to defragment the database file, and when to flush so that the log can be released.
+//! Decides when to defragment the database file, and when to flush so that WAL segments can be released.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ pub struct Sizes {
     pub rewritten: u64,
     /// Free space on the volume.
     pub free: u64,
-    /// The size of the log that a flush would release.
+    /// The bytes of the WAL that a flush would release.
     pub log: u64,
     /// The current revision.
     pub revision: i64,
@@ -20,7 +20,7 @@ pub struct Sizes {
 /// A proposal to the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proposal {
-    /// Flush, so that the log can be released.
+    /// Flush, so that WAL segments can be released.
     Flush,
     /// Defragment the file: more than half of it is free.
     RewriteAtWork,
@@ -36,15 +36,15 @@ pub enum Proposal {
 /// | `RewriteAtRest` | after six checks with few changes, free pages are an eighth of the used ones and take more than 4 MiB |
 /// | `Flush` | after six checks without a change, if a flush releases log; once |
 ///
-/// On a small volume, 6.25 % of the file plus the free space replaces the 32 and 4 MiB. Twice the size of the new file
-/// must be free. The next defragmentation waits 10 times as long as the last one took, or 100 times at rest. The real
-/// size after a defragmentation corrects the next estimate, so a file that stays large is not defragmented for ever.
-/// After a failure, no defragmentation is proposed for ten minutes.
+/// On a small volume, the 32 and 4 MiB are capped at 6.25 % of the sum of the file and the free space. Twice the size
+/// of the new file must be free. The next defragmentation waits 10 times as long as the last one took, or 100 times at
+/// rest. The real size after a defragmentation corrects the next estimate, so a file that stays large is not
+/// defragmented for ever. After a failure, no defragmentation is proposed for ten minutes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Shrinking {
     /// The estimated size after the last defragmentation.
     estimate: u64,
-    /// The real size after it.
+    /// The real size after the last defragmentation.
     left: u64,
     /// The earliest time for the next defragmentation.
     next: Duration,
@@ -82,14 +82,13 @@ const TIMES_AS_LONG: u32 = 10;
 const TIMES_AS_LONG_AT_REST: u32 = 100;
 /// The number of consecutive checks for which a condition must hold.
 const CHECKS: u32 = 6;
-/// The most revisions in a run of checks that count as few. With a check every ten seconds, this rate takes an hour to
-/// fill a part.
+/// A run of checks has "few changes" while it has at most this many new revisions.
 const FEW_REVISIONS: i64 = 1000;
-/// The largest size change in such a run. It detects a few large transactions.
+/// A run with few changes also changes the size by at most this much. That detects a few large transactions.
 const FEW_BYTES: u64 = 4 << 20;
 
 impl Shrinking {
-    /// Looks at the sizes. `now` is from any clock that does not go back.
+    /// Makes one check, and returns the action that is due. `now` may come from any monotonic clock.
     pub fn propose(&mut self, now: Duration, sizes: Sizes) -> Option<Proposal> {
         let Sizes { file, free, log, .. } = sizes;
         let rewritten = self.expected(sizes.rewritten);
@@ -110,7 +109,7 @@ impl Shrinking {
         (log > 0 && still >= CHECKS).then_some(Proposal::Flush)
     }
 
-    /// The file was defragmented in the time since `begun`, and these are the sizes now.
+    /// Records a defragmentation that ran from `begun` to `now`. `sizes` are the sizes after it.
     pub fn done(&mut self, begun: Duration, now: Duration, sizes: Sizes) {
         self.estimate = sizes.rewritten;
         self.left = sizes.file;
@@ -125,7 +124,8 @@ impl Shrinking {
         self.next = now + PAUSE;
     }
 
-    /// Corrects an estimate by the error of the last one. The correction shrinks with less data, but never grows.
+    /// Corrects the estimate `rewritten` by the last estimate's error. The correction shrinks with the data, but never
+    /// grows beyond that error.
     fn expected(&self, rewritten: u64) -> u64 {
         let share = |difference: u64| {
             let share = u128::from(difference) * u128::from(rewritten.min(self.estimate));

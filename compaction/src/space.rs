@@ -1,7 +1,7 @@
-//! The one order in which a full store frees space. For `storage`; no stable API.
+//! The order of the steps by which a full store frees space. For `storage`; no stable API.
 //!
-//! The size of changes in memory is an estimate, and only makes a put wait. A refusal rests on the flushed data, which is
-//! counted.
+//! The size of unflushed changes is only an estimate, so it can make a put wait, but never fail. A put is refused only
+//! by the exact size of the flushed data.
 
 use std::time::Duration;
 
@@ -9,18 +9,18 @@ use storage_types::Revision;
 
 use crate::history::{KeptHistoryRule, Shortfall};
 
-/// An early compaction frees at least this share of the limit.
+/// An early compaction frees at least `1 / GAIN_SHARE_MIN` of the data limit.
 const GAIN_SHARE_MIN: u64 = 256;
 
-/// Changes in memory are flushed before kept history is dropped if they take this share of the slack.
+/// Unflushed changes are flushed before kept history is dropped if they exceed `1 / FLUSHED_SHARE` of the slack.
 const FLUSHED_SHARE: u64 = 4;
-/// Puts wait so long for a list, a watch or a backup that needs the revisions in their way.
+/// How long puts wait for a list, a watch or a backup that still needs the revisions to be compacted.
 const READER_GRACE: Duration = Duration::from_secs(3);
 
 /// The steps that free space, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remedy {
-    /// Replaces the estimate by a count, and lets the sweep reach the latest compaction.
+    /// Flushes the memtable, which makes its estimated size exact, and lets the sweep reach the latest compaction.
     Flush,
     /// Deletes compacted versions, and counts those that stay as kept history.
     Sweep,
@@ -33,28 +33,28 @@ pub enum Remedy {
 /// The space that a put lacks, and the space that could be freed, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Deficit {
-    /// Not zero.
+    /// The bytes that the put lacks; never zero.
     pub lacking: u64,
     /// The estimate for the changes in memory, which `lacking` includes.
     pub unflushed: u64,
-    /// Freed on top, so that the next puts need not wait too.
+    /// The extra bytes to free, so that the next puts need not wait too.
     pub slack: u64,
     /// The data limit.
     pub limit: u64,
-    /// The step that an earlier compaction still awaits.
+    /// The step that must still run before an earlier compaction frees its space.
     pub pending: Option<Remedy>,
     /// The kept history.
     pub history: KeptHistoryRule,
-    /// The most that an early compaction may free; 0 if nothing compacts.
+    /// The most that an early compaction may free; 0 if there is no compactor.
     pub compactable: u64,
 }
 
 impl Deficit {
-    /// The next step. `None` refuses the put: no step is taken that cannot let it through.
+    /// The next step, or `None` if the put must be refused. No step is taken unless it can let the put proceed.
     pub fn remedy(&self) -> Option<Remedy> {
         let yieldable = self.history.yieldable();
         if self.counted() == 0 {
-            // Flushing ever smaller parts would make many puts wait, and kept history would be dropped soon after.
+            // Flushing ever smaller memtables would make many puts wait, and only postpone dropping kept history.
             let is_nearly_counted = self.unflushed <= self.slack / FLUSHED_SHARE && self.pending.is_none();
             return Some(if is_nearly_counted && self.lacking <= yieldable {
                 Remedy::DropKeptHistory
@@ -73,8 +73,8 @@ impl Deficit {
         (self.remedy() == Some(Remedy::DropKeptHistory)).then_some(Shortfall { lacking, slack: self.slack })
     }
 
-    /// The bytes that an early compaction must free. Compacted versions fill the kept history's reserves first. A tiny
-    /// gain would cost the clients all their revisions, again and again.
+    /// The bytes that an early compaction must free. They include the unfilled reserves, which compacted versions fill
+    /// first. There is a minimum, because tiny gains would compact the clients' revisions again and again.
     pub fn gain_needed(&self) -> u64 {
         let lacking = self.counted().saturating_sub(self.history.yieldable());
         lacking.saturating_add(self.history.unfilled_reserves()).max(self.limit / GAIN_SHARE_MIN).max(1)
@@ -97,8 +97,9 @@ pub struct EarlyTarget {
 }
 
 impl EarlyTarget {
-    /// The revision to compact to; `None` if puts are to wait. `oldest_read` gives the lowest revision, from its argument
-    /// on, that a reader needs. The slack takes no reader's revision, and the need only after puts have `waited`.
+    /// The revision to compact to, or `None` if the puts must wait. The compaction passes a reader only as far as
+    /// `needed`, and only once the puts have `waited` for the grace period. `oldest_read` returns the lowest revision,
+    /// at or above its argument, that a reader needs.
     pub fn choose(&self, waited: Duration, oldest_read: impl Fn(Revision) -> Option<Revision>) -> Option<Revision> {
         let spared_from = if waited < READER_GRACE { Revision(0) } else { self.needed };
         let target = self.wanted.min(self.aged).min(oldest_read(spared_from).unwrap_or(self.wanted));
@@ -120,7 +121,7 @@ pub struct CopySpace {
 }
 
 impl CopySpace {
-    /// True if the file must be defragmented now: the copy gains `gain_min`, and may not fit after the next flush.
+    /// True if the file must be defragmented now: that frees `gain_min`, and the copy may not fit after the next flush.
     pub fn is_last_chance(&self, gain_min: u64) -> bool {
         (self.copy..self.copy.saturating_add(self.flush)).contains(&self.free)
             && self.file >= self.copy.saturating_add(gain_min)

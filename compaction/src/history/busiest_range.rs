@@ -2,15 +2,16 @@
 //!
 //! If no key or prefix has 6 % of the bytes, their parent folder loses its oldest versions.
 
-/// A key or a folder can get a gap of its own if it has this share of the versions in question.
+/// A key or a folder can be evicted by itself if it has at least `1 / BUSY_SHARE` of the bytes.
 const BUSY_SHARE: u64 = 16;
-/// A flush compares each key with every gap. From this number of evicted gaps on, only wide ranges get one, which
-/// replaces the gaps within them. At twice the number, all keys lose kept history alike.
+/// Each eviction leaves a gap, and a flush compares each key with every gap. So from this many gaps on, only ranges
+/// with `1 / WIDE_SHARE` of the bytes are evicted, and their gap replaces the gaps inside them. From twice as many gaps
+/// on, all keys lose kept history alike.
 const EVICTED_GAPS_MANY: usize = 32;
 const WIDE_SHARE: u64 = 2;
-/// A step takes at most this share of a range's kept history. Then another range may be the busiest.
+/// One step drops at most `1 / STEP_SHARE` of a range's kept history. After that, another range may be the busiest.
 const STEP_SHARE: u64 = 4;
-/// A crowd of light keys is narrowed to a longer prefix if at most this share of its bytes lies outside that prefix.
+/// A group of small keys is narrowed to a longer prefix if that leaves out at most `1 / OUTSIDE_SHARE` of its bytes.
 const OUTSIDE_SHARE: u64 = 8;
 
 /// The bytes of one key, or of keys with a common prefix.
@@ -31,20 +32,20 @@ pub struct BusyRange {
     pub name: Vec<u8>,
     /// False for a prefix.
     pub is_whole_key: bool,
-    /// The bytes that it loses in one step, if the other ranges can give the rest.
+    /// The bytes that the range loses in one step, provided that the other ranges can free the remainder.
     pub step_bytes: u64,
 }
 
 impl BusyRange {
-    /// The bytes that it loses next, if `wanted` of `all` bytes must go. What the other ranges cannot give goes at once,
-    /// because each step counts the kept history again.
+    /// The bytes that this range loses next, if `wanted` of `all` bytes must be dropped. That is more than one step if
+    /// the other ranges cannot free the remainder, because each further step would count the kept history again.
     pub fn loss(&self, wanted: u64, all: u64) -> u64 {
         let of_others = all.saturating_sub(self.step_bytes * STEP_SHARE);
         wanted.min(self.step_bytes).max(wanted.saturating_sub(of_others))
     }
 }
 
-/// Chooses the range for one step, in a kept history that has so many evicted gaps already.
+/// Chooses the range that loses kept history next. `evicted_gaps` is the number of gaps that earlier evictions left.
 pub fn busiest(names: Vec<NamedBytes<'_>>, evicted_gaps: usize) -> BusyRange {
     match evicted_gaps / EVICTED_GAPS_MANY {
         0 => busiest_above(names, BUSY_SHARE),
@@ -53,8 +54,8 @@ pub fn busiest(names: Vec<NamedBytes<'_>>, evicted_gaps: usize) -> BusyRange {
     }
 }
 
-/// Goes down from folder to folder, each time to the range with the most bytes among those that have `1 / share` of
-/// all bytes. Ends at a key, at the common beginning of many names, or at a folder in which nothing stands out.
+/// Descends the folders, each time into the largest range that has at least `1 / share` of all bytes. The result is a
+/// key, the common prefix of many small names, or a folder in which no range is that large.
 fn busiest_above(mut names: Vec<NamedBytes<'_>>, share: u64) -> BusyRange {
     names.sort_unstable_by_key(|named| named.name);
     let mut folder = NameGroup { prefix: &[], names: &names };
@@ -96,12 +97,12 @@ impl<'a> NameGroup<'a> {
         self.names.iter().all(|named| named.is_whole_key && named.name == self.prefix)
     }
 
-    /// True if this is a folder within the other one.
+    /// True if this group is a subfolder of `folder`.
     fn is_below(&self, folder: &NameGroup<'_>) -> bool {
         self.prefix.len() > folder.prefix.len() && self.prefix.ends_with(b"/")
     }
 
-    /// The groups with a longer prefix. `more` says how much of a name's rest that prefix adds.
+    /// Splits the group by longer prefixes. `more` gets a name without the prefix, and returns how many bytes to add.
     fn children(self, more: fn(&[u8]) -> usize) -> impl Iterator<Item = NameGroup<'a>> {
         let len = self.prefix.len();
         let longer = move |named: &NamedBytes<'a>| named.name.split_at(len + more(named.name.split_at(len).1)).0;
@@ -109,7 +110,7 @@ impl<'a> NameGroup<'a> {
         groups.filter_map(move |names| Some(NameGroup { prefix: longer(names.first()?), names }))
     }
 
-    /// Many busy keys may share the beginning of their names, beside a quiet key that does not.
+    /// Extends the prefix while it covers most of the bytes, so that a quiet key beside many busy ones is left out.
     fn narrowed(mut self) -> NameGroup<'a> {
         let most = self.bytes() - self.bytes() / OUTSIDE_SHARE;
         while let Some(child) = self.children(|rest| rest.len().min(1)).find(|child| child.bytes() >= most)
@@ -129,7 +130,7 @@ impl<'a> NameGroup<'a> {
     }
 }
 
-/// The length of the first name of a path, with its slash.
+/// The length of a path's first segment, with its slash.
 fn name_len(path: &[u8]) -> usize {
     path.iter().position(|byte| *byte == b'/').map_or(path.len(), |slash| slash + 1)
 }

@@ -8,7 +8,7 @@ pub use busiest_range::{BusyRange, NamedBytes, busiest};
 pub use rule::{Demand, KeptHistoryRule, Shortfall, age_step, default_limit};
 pub use version_rule::{Fate, VersionRule};
 
-/// The two kinds of old versions, in the order in which they are dropped. Dropping a kind drops the one before it too.
+/// The two kinds of old versions, in the order in which they are dropped. Dropping `Deleted` also drops `Replaced`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OldVersions {
     /// Versions that a put has replaced.
@@ -20,9 +20,9 @@ pub enum OldVersions {
 /// The stored bytes of kept history, by kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeptBytes {
-    /// Of replaced versions.
+    /// The bytes of replaced versions.
     pub replaced: u64,
-    /// Of deletions and the last version before each.
+    /// The bytes of deletions and of the last version before each.
     pub deleted: u64,
 }
 
@@ -58,8 +58,8 @@ pub enum LossCause {
     Limit,
     /// A write needed its space.
     WaitingWrite,
-    /// A server's compaction that was not routine has left nothing below it.
+    /// A client's compaction erased the kept history below its revision. An apiserver's routine compaction does not.
     Compaction,
-    /// Too many ranges were forgotten, so two of them were joined at their common prefix.
+    /// Too many ranges were forgotten, so two of them were merged into the range of their common prefix.
     Join,
 }

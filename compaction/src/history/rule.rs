@@ -1,33 +1,33 @@
-//! The one rule by which kept history is dropped before its time.
+//! The rule by which kept history is dropped before its retention ends.
 //!
-//! Kept history is dropped only above its own limit, or if that lets a waiting write through. Replaced versions go
-//! first, and the last versions of deleted keys after them. Each of the two has a reserve that nothing takes.
+//! Kept history is dropped only if it exceeds its own limit, or if that lets a waiting write proceed. Replaced versions
+//! are dropped first, then the last versions of deleted keys. Each kind has a reserve that is not dropped.
 //!
 //! The reserve is `min(32 MiB, data limit ÷ 64, kept history's limit ÷ 8)`. A revision is dropped whole, so one large
 //! deletion can reach into the reserve.
 //!
-//! Deleted pods could push out all replaced versions, so these may keep 12.5 % of kept history's limit. Only a waiting put
-//! takes space from that share.
+//! Deleted pods could crowd out all replaced versions. So replaced versions may keep 12.5 % of kept history's limit,
+//! and only a waiting put takes space from that share.
 
 use std::time::Duration;
 
 use super::{KeptBytes, LossCause, OldVersions};
 
-/// The default share of the data limit for kept history.
+/// By default, kept history may use `1 / LIMIT_SHARE` of the data limit.
 const LIMIT_SHARE: u64 = 8;
-/// With compressed values, kept history may by default take more, as long as this share of the data limit stays free.
+/// With compression, kept history may by default use more, as long as `1 / FREE_SHARE` of the data limit stays free.
 const FREE_SHARE: u64 = 4;
-/// The oldest retained revision follows the clock at intervals of this share of the retention, within bounds.
+/// The oldest retained revision advances this many times per retention period, within the two bounds below.
 const AGE_STEPS: u32 = 16;
 const AGE_STEP_MIN: Duration = Duration::from_secs(1);
 const AGE_STEP_MAX: Duration = Duration::from_secs(300);
-/// Each reserve is this share of the data limit, up to a maximum.
+/// Each reserve is `1 / RESERVE_SHARE` of the data limit, up to a maximum.
 const RESERVE_SHARE: u64 = 64;
 const RESERVE_BYTES_MAX: u64 = 32 << 20;
-/// Deletions cannot push the replaced versions below this share of the limit. Under Kubernetes most of the kept history
-/// is deleted pods, which would otherwise leave nothing to compare a changed object with.
+/// Deletions cannot push the replaced versions below `1 / REPLACED_SHARE` of the limit. Under Kubernetes, most kept
+/// history is deleted pods. Without this share, no old version would remain to compare a changed object with.
 const REPLACED_SHARE: u64 = 8;
-/// A drop for the limit takes this share of the limit more than it must, because each drop costs a commit.
+/// A drop that enforces the limit frees an extra `1 / SLACK_SHARE` of the limit, because each drop costs a commit.
 const SLACK_SHARE: u64 = 8;
 const SLACK_SHARE_OF_DELETIONS: u64 = 32;
 
@@ -55,29 +55,29 @@ pub struct KeptHistoryRule {
 pub struct Shortfall {
     /// Zero if no write waits for kept history to be dropped.
     pub lacking: u64,
-    /// Freed on top, so that the next writes need not wait too.
+    /// The extra bytes to free, so that the next writes need not wait too.
     pub slack: u64,
 }
 
-/// The kept history that must go next.
+/// The kept history to drop next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Demand {
-    /// Its kind.
+    /// The kind of versions to drop.
     pub versions: OldVersions,
-    /// Its size.
+    /// The number of bytes to drop.
     pub bytes: u64,
-    /// Why it must go.
+    /// The reason for the drop.
     pub cause: LossCause,
 }
 
 impl KeptHistoryRule {
-    /// The rule for so much kept history, its own limit, and the limit for all data.
+    /// Builds the rule from the size of the kept history, its own limit, and the limit for all data.
     pub fn new(kept: KeptBytes, limit: u64, data_limit: u64) -> KeptHistoryRule {
         let reserve = (data_limit / RESERVE_SHARE).min(RESERVE_BYTES_MAX).min(limit / REPLACED_SHARE);
         KeptHistoryRule { kept, limit, reserve }
     }
 
-    /// The bytes that waiting writes may take.
+    /// The bytes of kept history above the reserves, which may be dropped for waiting writes.
     pub(crate) fn yieldable(&self) -> u64 {
         self.above_reserve(OldVersions::Replaced) + self.above_reserve(OldVersions::Deleted)
     }
@@ -87,12 +87,12 @@ impl KeptHistoryRule {
         Shortfall { lacking: self.yieldable(), slack: 0 }
     }
 
-    /// The most bytes that the reserves may still absorb.
+    /// The bytes by which the two reserves are not yet full.
     pub(crate) fn unfilled_reserves(&self) -> u64 {
         2 * self.reserve - (self.kept.total() - self.yieldable())
     }
 
-    /// The kept history that must go next, if any.
+    /// The kept history to drop next, if any.
     pub fn demand(&self, shortfall: Shortfall) -> Option<Demand> {
         self.for_writes(shortfall).or_else(|| self.for_limit())
     }

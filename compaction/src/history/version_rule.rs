@@ -17,11 +17,11 @@ pub enum Fate {
 
 /// A pure function of one version. Reads of kept history and the sweep both ask it, and must get the same answer.
 pub trait VersionRule: Debug + Send + Sync {
-    /// Differs between rules that decide differently, and is never 0. After a change, the sweep reads all kept history
-    /// again.
+    /// Identifies the rule. Rules that decide differently have different ids, and no id is 0. When the id changes, the
+    /// sweep reads all kept history again.
     fn id(&self) -> u64;
 
-    /// The rule that had this id. It stays in force from a start with other settings until the next compaction.
+    /// Rebuilds the rule that had `id`. After a restart with other settings, it applies until the next compaction.
     fn earlier(&self, id: u64) -> Arc<dyn VersionRule>;
 
     /// The fate of an old put. `is_encrypted_later` says that a later version of its key is encrypted.
@@ -30,6 +30,6 @@ pub trait VersionRule: Debug + Send + Sync {
     /// True for a value that is encrypted.
     fn is_encrypted(&self, value: &[u8]) -> bool;
 
-    /// True for a value that the rule does not recognise. If it drops one, a reader of the past would miss it.
+    /// True for a value that the rule does not recognise. Reads of kept history would be incomplete without it.
     fn is_foreign(&self, value: &[u8]) -> bool;
 }
