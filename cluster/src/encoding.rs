@@ -1,4 +1,4 @@
-//! Turns all records and messages into bytes: bincode, and for the network a packet around it.
+//! Encodes all records and messages with bincode. For the network, it wraps the bytes in a packet.
 //!
 //! A packet is the length of its content (u32), the CRC-32 of the content (u32), both little-endian, and the content.
 
@@ -26,7 +26,7 @@ pub(crate) fn decode<T: DeserializeOwned>(location: &str, bytes: &[u8]) -> Resul
     }
 }
 
-/// A value as a packet for another member.
+/// Encodes a value as a packet for another member.
 pub fn packet(value: &impl Serialize) -> Vec<u8> {
     let mut out = vec![0; HEAD_LEN];
     encode(value, &mut out);
@@ -46,7 +46,7 @@ impl PacketReader {
         self.0.extend_from_slice(bytes);
     }
 
-    /// The next value, if its packet is whole. Errors: `Corrupt`, also for a packet above `bytes_max`.
+    /// Decodes the next packet, once it is complete. Errors: `Corrupt`, also for a packet above `bytes_max`.
     pub fn take<T: DeserializeOwned>(&mut self, bytes_max: usize) -> Result<Option<T>, Error> {
         const LOCATION: &str = "a packet of another member";
         let Some((mut head, rest)) = self.0.split_at_checked(HEAD_LEN) else { return Ok(None) };
@@ -62,7 +62,7 @@ impl PacketReader {
         let value = decode(LOCATION, content)?;
         self.0.advance(HEAD_LEN + len);
         if self.0.is_empty() {
-            // A stream must not keep the memory of its largest packet.
+            // Free the buffer, or the stream would keep the memory of its largest packet.
             self.0 = BytesMut::new();
         }
         Ok(Some(value))

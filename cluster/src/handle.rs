@@ -1,8 +1,8 @@
-//! The thread that runs a member's raft, and the handle through which everybody else reaches it.
+//! The thread that runs a member's Raft, and the handle through which other threads reach it.
 //!
 //! Waking the thread takes longer than raft's work on a message. So while the thread is idle, the caller itself handles
-//! any input that needs no disk: a read, a heartbeat, new frames, a confirmation. Likewise, the thread that writes the
-//! log tells the node itself when a write has finished.
+//! any input that needs no disk: a read, a heartbeat, new frames, a confirmation. Likewise, the log's writer thread
+//! reports a finished write to the node directly.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -30,7 +30,7 @@ use crate::ticker::Ticker;
 
 /// The capacity of the input queue. When it is full, the senders of messages and reads wait.
 const INPUTS_MAX: usize = 16_384;
-/// The reader of old entries closes its files after so long without an order.
+/// The reader of old entries closes its files after this long without a request.
 const READER_IDLE: Duration = Duration::from_secs(1);
 
 /// A running member; clones share it. The thread ends with the last clone.
@@ -45,7 +45,7 @@ pub struct ClusterHandle {
 struct NodeCell {
     /// `None` once the member has ended.
     node: Mutex<Option<(RaftNode, ThreadSurroundings)>>,
-    /// Inputs that the thread has yet to handle. No other input overtakes them.
+    /// The number of inputs that the thread has yet to handle. While it is not zero, no caller handles an input itself.
     queued: AtomicUsize,
     /// Inputs that found the queue full and must not be lost. The thread takes them with its next batch.
     overflow: Mutex<Vec<NodeInput>>,
@@ -74,9 +74,9 @@ struct ThreadSurroundings {
     shared: Arc<SharedState>,
     send: Box<dyn FnMut(MemberId, Vec<PeerMessage>) -> bool + Send>,
     committed: Position,
-    /// The reader of old entries ends with this.
+    /// Requests for the reader of old entries. Its thread ends when this sender is dropped.
     orders: Sender<u64>,
-    /// So does the log's writer.
+    /// Requests for the log's writer. Its thread ends when this sender is dropped.
     writes: Sender<()>,
 }
 
@@ -103,7 +103,7 @@ impl Surroundings for ThreadSurroundings {
 }
 
 impl ClusterHandle {
-    /// Starts the thread. `send` must not block; it answers false if it drops a message.
+    /// Starts the Raft thread. `send` must not block, and returns false if it drops a message.
     pub fn start(
         settings: NodeSettings,
         store: RaftStore,
@@ -159,29 +159,29 @@ impl ClusterHandle {
         &self.shared.store
     }
 
-    /// The view, now and as it changes.
+    /// Subscribes to this member's view of the cluster.
     pub fn view(&self) -> watch::Receiver<ClusterView> {
         self.shared.view.subscribe()
     }
 
-    /// Resolves when the member cannot go on. One write of entries that it never confirmed may still be running.
+    /// Resolves when the member cannot go on. A write of entries that it has not confirmed may still be running then.
     pub async fn departed(&self) -> Departure {
         let mut departure = self.shared.departure.subscribe();
         let found = departure.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
         found.expect("`self` has the sender")
     }
 
-    /// Ends the member for a reason that was found outside.
+    /// Stops the member for a reason that the caller has found.
     pub fn depart(&self, departure: Departure) {
         self.shared.departure.send_replace(Some(departure));
     }
 
-    /// One tick has passed.
+    /// Advances Raft's clock by one tick.
     pub async fn tick(&self) {
         self.submit(NodeInput::Tick).await;
     }
 
-    /// Has the thread tick by itself, once per `period`, until the future is dropped.
+    /// Makes the Raft thread tick by itself, once per `period`, until the future is dropped.
     pub async fn keep_time(self, clock: Arc<dyn Clock>, period: Duration) {
         let ticker = Arc::new(Mutex::new(Ticker::new(clock, period)));
         *self.cell.ticker.lock() = Arc::downgrade(&ticker);
@@ -213,28 +213,28 @@ impl ClusterHandle {
         self.shared.newest_term.load(Ordering::SeqCst)
     }
 
-    /// Why this member's writes do not commit although it knows a leader, if they do not.
+    /// Why this member's writes do not commit although it knows a leader; `None` if nothing blocks them.
     pub fn write_blockage(&self) -> Option<WriteBlockage> {
         *self.shared.write_blockage.lock()
     }
 
-    /// The members that avoid the leadership. Add this one to make it do so.
+    /// The members that avoid the leadership. Add this member to the set to make it reluctant.
     pub fn reluctant(&self) -> &ReluctantMembers {
         &self.shared.reluctant
     }
 
-    /// Names the members that do not answer this one. Its leader does not resign in favour of a quorum that needs them.
+    /// Records the members that do not answer this one. The leader does not resign for a quorum that needs them.
     pub fn set_absent(&self, members: BTreeSet<MemberId>) {
         *self.shared.absent.lock() = members;
     }
 
-    /// Changes a member, if this one leads. Returns the committed table.
+    /// Proposes a membership change, if this member leads. Returns the committed table.
     pub async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, ChangeRefusal> {
         self.ask_for(AskedChange { id, change, successor: None }).await
     }
 
     /// Removes a member and adds a learner with its peer URLs in one change, if this member leads. Returns the
-    /// committed table. Errors: those of a removal; `UrlsTaken` while the old member is heard.
+    /// committed table. Errors: those of a removal; `UrlsTaken` while the old member still sends messages.
     pub async fn swap(&self, old: MemberId, new: MemberId) -> Result<MemberTable, ChangeRefusal> {
         self.ask_for(AskedChange { id: old, change: MemberChange::Remove, successor: Some(new) }).await
     }
@@ -245,7 +245,7 @@ impl ClusterHandle {
         outcome.await.unwrap_or(Err(ChangeRefusal::NotNow))
     }
 
-    /// Begins to hand the leadership over, to the most advanced member if none is named. The view shows the result.
+    /// Begins a leadership transfer, to the most advanced member if `to` is `None`. The view shows the result.
     pub async fn hand_over(&self, to: Option<MemberId>) {
         self.submit(NodeInput::HandOver(to)).await;
     }
@@ -277,7 +277,7 @@ impl ClusterHandle {
     }
 
     pub(crate) async fn submit(&self, input: NodeInput) {
-        // `departed` tells why the thread is gone.
+        // An input for a thread that has ended is dropped. `departed` reports why it has ended.
         if let Some(input) = self.try_here(input)
             && let Ok(slot) = self.inputs.reserve().await
         {
@@ -290,7 +290,7 @@ impl ClusterHandle {
         slot.send(input);
     }
 
-    /// Handles an input without blocking, or returns it.
+    /// Handles an input on the caller's thread if that cannot block. Otherwise returns the input.
     fn try_here(&self, input: NodeInput) -> Option<NodeInput> {
         let Some(mut running) = self.cell.node.try_lock() else { return Some(input) };
         let is_idle = self.cell.queued.load(Ordering::SeqCst) == 0;
@@ -310,7 +310,7 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Error> 
     spawned.map(drop).map_err(|error| Error::io(format!("start the {name} thread"), &error))
 }
 
-/// Fsyncs the log beside raft. It keeps the node alive only while it reports.
+/// The writer thread: fsyncs the log while Raft goes on. It keeps the node alive only while it reports a result.
 fn write_log(store: &RaftStore, orders: &Receiver<()>, cell: &Weak<NodeCell>) {
     while orders.recv().is_ok() {
         store.write_ordered();
@@ -320,7 +320,7 @@ fn write_log(store: &RaftStore, orders: &Receiver<()>, cell: &Weak<NodeCell>) {
     }
 }
 
-/// Fulfils the node's orders. It keeps the node alive only while it reports.
+/// The reader thread: reads old entries for the node. It keeps the node alive only while it reports a result.
 fn read_old_entries(mut reader: OldEntryReader, orders: &Receiver<u64>, cell: &Weak<NodeCell>) {
     while let Ok(mut first) = orders.recv() {
         loop {
@@ -352,14 +352,14 @@ fn work_on(running: &mut Option<(RaftNode, ThreadSurroundings)>, inputs: impl In
     *around.shared.write_blockage.lock() = node.write_blockage();
 }
 
-/// Handles the inputs that may wait for the disk, and those that found the node busy.
+/// The Raft thread: handles the inputs that may wait for the disk, and those that found the node busy.
 fn run(cell: &NodeCell, mut inputs: mpsc::Receiver<NodeInput>) {
     let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
     let mut batch = Vec::new();
     loop {
         let mut running = cell.node.lock();
         cell.queued.fetch_sub(batch.len(), Ordering::SeqCst);
-        // If this member hung, the missed ticks must not count as silence of the others.
+        // Keep one tick per batch. If this member hung, the missed ticks must not count as silence of the others.
         let mut ticked = false;
         batch.retain(|input| !matches!(input, NodeInput::Tick) || !std::mem::replace(&mut ticked, true));
         batch.append(&mut cell.overflow.lock());
@@ -418,7 +418,7 @@ impl Colleagues for ClusterHandle {
     fn propose(&self, frame: Bytes) {
         let Some(input) = self.try_here(NodeInput::Propose(frame)) else { return };
         self.cell.proposals.lock().push(input);
-        // A full queue wakes the thread too.
+        // If the queue is full, the thread wakes up anyway.
         if let Ok(slot) = self.inputs.try_reserve() {
             self.enqueue(slot, NodeInput::Wake);
         }

@@ -1,4 +1,4 @@
-//! Raft's messages in an encoding of our own.
+//! Sternpost's own encoding of Raft's messages.
 
 use bytes::Bytes;
 use raft::prelude::{Entry, Message, MessageType};
@@ -61,8 +61,8 @@ impl PeerMessage {
         matches!(KINDS.get(self.kind), Some(MessageType::MsgPropose | MessageType::MsgAppend))
     }
 
-    /// True if the message is routine for a receiver in `term`: it adds at most frames behind the `last` entry, and
-    /// makes the receiver read no old entry.
+    /// True if the message is routine for a receiver in `term`: at most, it appends frames after the entry `last`, and
+    /// it makes the receiver read no old entry.
     pub(crate) fn is_routine(&self, term: u64, last: u64) -> bool {
         use MessageType::*;
         let is_routine = self.term == term && !self.reject;
@@ -75,7 +75,7 @@ impl PeerMessage {
         }
     }
 
-    /// `None` for a message that no member sends.
+    /// Converts to raft's type. Returns `None` for a malformed message, which no member would send.
     pub(crate) fn into_raft(self, MemberId(from): MemberId, MemberId(to): MemberId) -> Option<Message> {
         let PeerMessage { kind, term, index, log_term, commit, commit_term, reject, reject_hint, context, entries } =
             self;

@@ -12,7 +12,7 @@ impl Drain for ToTracing {
         match record.level() {
             Level::Critical | Level::Error | Level::Warning => tracing::warn!("raft: {}", record.msg()),
             Level::Info => tracing::debug!("raft: {}", record.msg()),
-            // These print whole messages, values included.
+            // These levels are dropped, because they print whole messages, including stored values.
             Level::Debug | Level::Trace => {}
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Reads that wait for the leader's commit index. One question serves all reads that came before it was asked.
+//! Reads that wait for the leader's commit index. One request for that index, a *question*, serves all earlier reads.
 
 use std::collections::VecDeque;
 
@@ -9,14 +9,14 @@ use tokio::sync::oneshot;
 /// The reads of one process.
 #[derive(Debug)]
 pub(crate) struct PendingReads {
-    /// Member and start: with a number they make the name of a question, which is never used again.
+    /// The member's id and its count of starts. With a question's number, they form a name that is never used again.
     asker: Vec<u8>,
     asked: u64,
     /// True from a question until its answer, or until it counts as lost.
     in_flight: bool,
-    /// Each with the number of the last question before it.
+    /// The waiting reads, each with the number of the last question that was asked before it arrived.
     waiting: VecDeque<(u64, oneshot::Sender<Position>)>,
-    /// Counts the questions of other members.
+    /// The number of tags given to the questions of other members.
     tagged: u64,
 }
 
@@ -30,7 +30,7 @@ impl PendingReads {
         self.waiting.push_back((self.asked, reply));
     }
 
-    /// The name of a question that is to be asked now.
+    /// Begins a question and returns its name, if reads are waiting and no question is in flight.
     pub(crate) fn question(&mut self) -> Option<Vec<u8>> {
         if self.in_flight || self.waiting.is_empty() {
             return None;
@@ -40,7 +40,7 @@ impl PendingReads {
         Some([&self.asker, &self.asked.to_be_bytes()[..]].concat())
     }
 
-    /// Raft drops a question without a word while there is no leader. A late answer still counts.
+    /// Allows a new question, because raft silently drops one while there is no leader. A late answer still counts.
     pub(crate) fn ask_again(&mut self) {
         self.in_flight = false;
         self.waiting.retain(|(_, reply)| !reply.is_closed());
@@ -56,16 +56,16 @@ impl PendingReads {
         }
     }
 
-    /// Gives the question of another member a name that this leader has never used.
+    /// Appends a unique tag to the name of another member's question.
     ///
-    /// A name may come twice: a message is repeated, or a directory was rolled back. Old confirmations of that name
-    /// would also confirm the newer questions before it.
+    /// A name may arrive twice, if a message is repeated or a directory was rolled back. Without the tag, an old
+    /// heartbeat answer with that name would also confirm the newer questions that are queued before it.
     pub(crate) fn tag(&mut self, name: &mut Bytes) {
         self.tagged += 1;
         *name = [&name[..], &self.tagged.to_be_bytes()[..]].concat().into();
     }
 
-    /// Restores the name for the answer.
+    /// Removes the tag, so that the answer has the name that the asker knows.
     pub(crate) fn untag(name: &mut Bytes) {
         name.truncate(name.len().saturating_sub(size_of::<u64>()));
     }

@@ -1,6 +1,6 @@
 //! Raft's records, as the payloads of frames in a `LocalWal`.
 //!
-//! A frame is atomic and ends with the hard state. Nothing is ever cut: an entry replaces those from its index on.
+//! A frame is atomic and ends with the hard state. Nothing is truncated: a new entry replaces those from its index on.
 
 use bytes::Bytes;
 use raft::prelude::{Entry, EntryType};
@@ -12,7 +12,7 @@ use storage::{Digest, Error, Position};
 use crate::encoding::{decode, encode};
 use crate::table::MemberTable;
 
-/// The newest format of records. Each record has the oldest format that knows it, as its kind in the frame.
+/// The newest record format. A record's kind in the frame is the oldest format that can express the record.
 const FORMAT: u8 = 2;
 /// The bytes of frames that are read at once.
 const READ_BYTES: usize = 1 << 20;
@@ -24,9 +24,9 @@ pub(crate) const LOCATION: &str = "the log of this member";
 pub(crate) enum RaftRecord {
     Entry(LogEntry),
     Hard(HardRecord),
-    /// The entries up to the point are gone. The later ones stay if the flag is true.
+    /// The entries up to the point are trimmed. The later entries stay only if the flag is true.
     Point(LogPoint, bool),
-    /// From `true` to `false`, the database file is known to be wrong.
+    /// `true` marks the database file as wrong, and a later `false` clears the mark.
     Outvoted(bool),
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct LogEntry {
     pub(crate) index: u64,
     pub(crate) term: u64,
     pub(crate) is_table: bool,
-    /// It is the last field, so its bytes end the record.
+    /// This field must stay last, so that its bytes end the encoded record.
     pub(crate) content: Bytes,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct LogEntry {
 pub(crate) struct HardRecord {
     pub(crate) term: u64,
     pub(crate) vote: u64,
-    /// May lag: a change of it alone is written only once the log rests.
+    /// May be stale: a change of only the commit index is persisted when the log is idle.
     pub(crate) commit: u64,
     pub(crate) starts: u64,
 }
@@ -116,7 +116,7 @@ impl From<Entry> for LogEntry {
 #[derive(Debug)]
 pub(crate) struct WrittenFrame {
     pub(crate) position: Position,
-    /// Per record, where the content of an entry lies, if its large values may stay there.
+    /// For each record, the place of its entry's content in the files, if large values may be left there.
     pub(crate) contents: Vec<Option<FramePlace>>,
 }
 
@@ -134,7 +134,7 @@ impl RecordLog {
         RecordLog { digest: log.recovery().digest, log, refused_bytes: 0 }
     }
 
-    /// Writes and fsyncs one frame. After `NoSpace` nothing of it is written.
+    /// Writes and fsyncs one frame. After `NoSpace`, no part of the frame is written.
     pub(crate) fn write(&mut self, records: &[RaftRecord], reserve: Reserve) -> Result<WrittenFrame, Error> {
         let mut frame = FrameBuffer::new(&FrameHeader::of_term(0));
         let mut offsets = Vec::with_capacity(records.len());
@@ -154,7 +154,7 @@ impl RecordLog {
         Ok(WrittenFrame { position, contents })
     }
 
-    /// Errors: `NoSpace` if the frame that was refused last would be refused again.
+    /// Makes space for the last frame that did not fit. Errors: `NoSpace` if that frame still does not fit.
     pub(crate) fn make_space_for_refused(&mut self) -> Result<(), Error> {
         self.make_space(self.refused_bytes)
     }
@@ -163,7 +163,7 @@ impl RecordLog {
         self.log.make_room(frame_bytes + RESERVE_BYTES, self.digest).map_err(plain_error)
     }
 
-    /// As `LocalWal::begin_anew`.
+    /// Calls `LocalWal::begin_anew`.
     pub(crate) fn begin_anew(&mut self, frame_bytes: usize) -> Result<bool, Error> {
         self.log.begin_anew(frame_bytes, self.digest)
     }
@@ -173,18 +173,18 @@ impl RecordLog {
         Ok(())
     }
 
-    /// True if a whole file lies before a frame; `None` stands for the next frame.
+    /// True if at least one whole file precedes the frame at this position; `None` stands for the next frame.
     pub(crate) fn has_file_before(&self, frame_position: Option<Position>) -> bool {
         let start_of_its_file = self.log.digest_near(frame_position.unwrap_or(self.log.end()));
         start_of_its_file.is_some_and(|(start, _)| start > self.log.first())
     }
 
-    /// As `Log::erase`.
+    /// Calls `Wal::erase`.
     pub(crate) fn erase(&mut self, below: Position) -> Result<bool, Error> {
         self.log.erase(below, self.digest)
     }
 
-    /// The records of some frames from `from` on, each with its frame's position.
+    /// Reads about `READ_BYTES` of frames from `from` on. Returns their records, each with its frame's position.
     pub(crate) fn read(&mut self, from: Position) -> Result<Vec<(Position, RaftRecord)>, Error> {
         let mut records = Vec::new();
         for stored in self.log.read(from, READ_BYTES)? {

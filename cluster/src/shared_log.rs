@@ -17,12 +17,12 @@ pub struct SharedLog {
     pub id: WalId,
     /// The member's copy of the log.
     pub store: RaftStore,
-    /// `None` makes a log that can only be read.
+    /// The running member; `None` for a read-only log.
     pub member: Option<ClusterHandle>,
 }
 
 impl SharedLog {
-    /// An entry with the table of members becomes a copy of its term's opening frame, so `apply` skips it.
+    /// Converts an entry to a frame. A member table becomes a copy of its term's opening frame, which `apply` skips.
     fn frame(&self, entry: &LogEntry) -> Result<StoredFrame, Error> {
         let mut frame = match entry.is_table || entry.content.is_empty() {
             true => FrameBuffer::new(&FrameHeader::of_term(entry.term)),
@@ -51,12 +51,12 @@ impl Wal for SharedLog {
         self.store.committed().next()
     }
 
-    /// Only the keyspace of a log that can only be read appends, and is refused without harm.
+    /// Always refuses. A member proposes its frames instead, so only a read-only keyspace calls this, without harm.
     fn append(&mut self, _: &mut FrameBuffer, _: Digest) -> Result<Position, AppendError> {
         Err(AppendError::Full)
     }
 
-    /// An entry differs from its frame only in the stamp and the checksums.
+    /// An entry's place is also its frame's, because the two differ only in the stamp and the checksums.
     fn place_of(&self, position: Position) -> Option<FramePlace> {
         self.store.content_location(position.0)
     }
@@ -65,7 +65,7 @@ impl Wal for SharedLog {
         self.store.read(from.0, self.end().0, max_bytes as u64)?.iter().map(|entry| self.frame(entry)).collect()
     }
 
-    /// The raft thread trims, and keeps a tail for other members.
+    /// Only records the flushed position. The Raft thread does the trimming, and keeps a tail for other members.
     fn trim(&mut self, below: Position) -> Result<bool, Error> {
         self.store.set_flushed(below.0.saturating_sub(1));
         Ok(false)

@@ -1,7 +1,7 @@
 //! The log of a stopped member, applied in memory for an export.
 //!
-//! A member does not write down each commit, so its last entries may have been acknowledged although its records do not
-//! say so. All of them are applied, as when the member is made the only one.
+//! A member does not persist each commit index, so its last entries may have been acknowledged although its records do
+//! not say so. All entries are therefore applied, as with `--force-new-cluster`.
 
 use raft::Storage;
 use storage::{Error, Position, Revision, StoppedMember, WalId};
@@ -15,7 +15,7 @@ use crate::table::LOG_VERSION;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoppedLog {
-    /// The term of the last entry. Of several members, the one with the highest term, and then index, is furthest.
+    /// The term of the last entry. The most advanced member has the highest term, and then the highest index.
     pub term: u64,
     /// The position of the last entry.
     pub index: Position,

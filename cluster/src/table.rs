@@ -6,8 +6,8 @@ use raft::prelude::{ConfChange, ConfChangeType, ConfState};
 use serde::{Deserialize, Serialize};
 use storage::MemberId;
 
-/// The newest version of the log that this release applies. A new kind of record, or another answer of apply to an old
-/// one, is a new version, and may be used once [`MemberTable::log_version`] has reached it.
+/// The newest version of the log that this release applies. A new kind of record needs a new version, and so does a
+/// change in how `apply` treats an old kind. It may be used once [`MemberTable::log_version`] has reached it.
 pub const LOG_VERSION: u32 = storage::wal::LogVersion::NEWEST.0;
 
 /// The members of a cluster.
@@ -15,7 +15,7 @@ pub const LOG_VERSION: u32 = storage::wal::LogVersion::NEWEST.0;
 pub struct MemberTable {
     /// The newest version of the log that all members know. It never falls.
     pub log_version: u32,
-    /// Rises by one with each change of the table, and by 2^32 when a cluster is forced.
+    /// Rises by one with each change of the table, and by 2^32 with `--force-new-cluster`.
     pub edition: u64,
     /// Voters and learners.
     pub members: BTreeMap<MemberId, MemberRow>,
@@ -105,7 +105,7 @@ impl MemberTable {
         self.members.get(&id)?.published.as_ref()
     }
 
-    /// True if this table may be `earlier`, or have come from it. A removal is for good, so a table that lists a
+    /// True if this table may be `earlier` or a later edition of it. A removal is permanent, so a table that lists a
     /// removed member belongs to a diverged log, whatever its edition.
     pub fn may_follow(&self, earlier: &MemberTable) -> bool {
         self.edition >= earlier.edition && !self.members.keys().any(|id| earlier.removed.contains(id))
@@ -115,7 +115,7 @@ impl MemberTable {
     pub(crate) fn changed(&self, id: MemberId, change: &MemberChange) -> Result<MemberTable, ChangeRefusal> {
         let mut next = MemberTable { edition: self.edition + 1, ..self.clone() };
         let mut row = match (next.members.remove(&id), change) {
-            // A repeated addition finds its member.
+            // A repeated `Add` finds the member's row too, and keeps it.
             (Some(row), _) => row,
             (None, MemberChange::Add(row)) if id.0 != 0 && !self.removed.contains(&id) => row.clone(),
             (None, _) => return Err(ChangeRefusal::NotFound),
@@ -139,15 +139,14 @@ impl MemberTable {
         Ok(next)
     }
 
-    /// The table with a new learner instead of a member. Raft allows that in one change, because at most one voter
-    /// goes.
+    /// The table with the learner `new` instead of `old`. Raft allows that in one change: at most one voter is removed.
     pub(crate) fn swapped(&self, old: MemberId, new: MemberId) -> Result<MemberTable, ChangeRefusal> {
         let row = self.members.get(&old).filter(|_| !self.members.contains_key(&new)).ok_or(ChangeRefusal::NotFound)?;
         let learner = MemberRow { peer_urls: row.peer_urls.clone(), is_learner: true, published: None };
         self.changed(old, &MemberChange::Remove)?.changed(new, &MemberChange::Add(learner))
     }
 
-    /// The table with one voter, and all others removed. Its edition is beyond any that the abandoned cluster reaches.
+    /// The table with `id` as its only member. Its edition is higher than any that the abandoned cluster can reach.
     pub(crate) fn cut_down_to(&self, id: MemberId, peer_urls: &[String]) -> MemberTable {
         let mut next = MemberTable { edition: self.edition + (1 << 32), ..self.clone() };
         let of_flags = || MemberRow { peer_urls: peer_urls.to_vec(), ..MemberRow::default() };

@@ -1,4 +1,4 @@
-//! Lets the Raft thread time its own ticks. While no tick can decide anything, it takes those of a heartbeat together.
+//! Lets the Raft thread time its own ticks. While no tick is urgent, the thread wakes only once per heartbeat.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ pub(crate) struct Ticker {
     period: Duration,
     /// The time of the last tick that was taken.
     last: Duration,
-    /// The ticks that the thread meant to sleep for.
+    /// The number of ticks for which the thread planned to sleep.
     stride: u32,
 }
 
@@ -21,7 +21,7 @@ impl Ticker {
         Ticker { last: clock.monotonic(), clock, period, stride: 1 }
     }
 
-    /// The time until `stride` ticks have passed.
+    /// Plans a sleep of `stride` ticks, and returns the time until they have passed.
     pub(crate) fn plan(&mut self, stride: u32) -> Duration {
         self.stride = stride;
         (self.last + self.period * stride).saturating_sub(self.clock.monotonic())
@@ -35,7 +35,8 @@ impl Ticker {
         passed.min(self.stride)
     }
 
-    /// The ticks that have passed while the thread sleeps. Its last one may need the disk, and is left to it.
+    /// Takes the ticks that have passed during the thread's sleep, except the last planned one, which may need the
+    /// disk.
     pub(crate) fn take_early(&mut self) -> u32 {
         let early = self.passed().min(self.stride - 1);
         self.last += self.period * early;

@@ -22,7 +22,7 @@ impl ClusterHandle {
 }
 
 impl StateTransfer {
-    /// The last chunk is sent. The log stays until the member has started and caught up, or has failed to.
+    /// Records that the last chunk is sent. The log stays pinned until the receiver has caught up, or has timed out.
     pub fn finish(mut self) {
         self.end = TransferEvent::Sent;
     }

@@ -6,8 +6,8 @@ use storage::{Environment, Error, StoppedMember, VerifyReport};
 
 use crate::store::RaftStore;
 
-/// As [`storage::verify`], which takes a member's records for plain frames. A WAL without its oldest segment has intact
-/// frames, but may lack entries that a start needs.
+/// Runs [`storage::verify`], which checks only the frames, and then also opens a member's Raft log. A WAL without its
+/// oldest segment has intact frames, but may lack entries that a start needs.
 pub fn verify(dir: &Path, environment: &Environment, cache_bytes: usize) -> Result<VerifyReport, Error> {
     let mut report = storage::verify(dir, &environment.fs, cache_bytes)?;
     if !report.damage.is_empty() {

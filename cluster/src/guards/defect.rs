@@ -1,4 +1,4 @@
-//! Never destroy the last copy: what is wrong with a member's directory, and what must be stored or kept for that.
+//! Classifies the defects of a member's directory, and records or copies files so that no last copy is destroyed.
 //!
 //! A defect has one of two remedies. With an intact log, the member fetches a snapshot and keeps its id. Without one,
 //! it needs a new id.
@@ -16,13 +16,13 @@ use crate::node::Departure;
 use crate::records::LogPoint;
 use crate::store::RaftStore;
 
-/// Why a member restarts. Only a lost log and an outvoted state are recorded on the disk. Every other defect shows
-/// again at the next start, unless it has passed.
+/// Why a member restarts. Only a lost log and a state that differs from the quorum's are recorded on the disk. Every
+/// other defect is found again at the next start, if it still exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Defect {
-    /// The leader lacks the entries that the member needs, or the member was outvoted.
+    /// The leader lacks the entries that the member needs, or the member's state differs from the quorum's.
     Behind,
-    /// The database file has a corrupt row. The member can go on with it if no snapshot comes.
+    /// The database file has a corrupt row. The member can keep using the file if it gets no snapshot.
     CorruptRows,
     /// The database file cannot be used.
     CorruptFile,
@@ -31,12 +31,12 @@ pub enum Defect {
 }
 
 impl Defect {
-    /// False if a snapshot under the same id is the remedy.
+    /// True if the member must rejoin under a new id; false if fetching a snapshot repairs it.
     pub fn needs_new_id(self) -> bool {
         self == Defect::Unusable
     }
 
-    /// The defect behind a departure; `None` if no remedy helps.
+    /// The defect that caused a departure; `None` if there is no automatic remedy.
     pub fn of_departure(departure: &Departure) -> Option<Defect> {
         match departure {
             Departure::Behind => Some(Defect::Behind),
@@ -45,7 +45,7 @@ impl Defect {
         }
     }
 
-    /// The defect behind an error of a keyspace whose log could be read; `None` if no remedy helps.
+    /// The defect that caused a keyspace's error, given a readable log; `None` if there is no automatic remedy.
     pub fn of_keyspace(error: &Error) -> Option<Defect> {
         match error {
             Error::Corrupt { .. } => Some(Defect::CorruptFile),
@@ -56,10 +56,10 @@ impl Defect {
     }
 }
 
-/// Stores that a member's log is lost or contradicted, so that no later start votes. Errors: `Io`, `NoSpace`.
+/// Bans a member from voting again if its log is lost or contradicted. Errors: `Io`, `NoSpace`.
 ///
-/// Nothing is stored for a directory that no quorum has accepted, because it has lost nothing. The other members refuse
-/// it anyway, and it may have been restored before them.
+/// A directory that no quorum has accepted gets no ban for a lost log, because it has lost nothing. The other members
+/// refuse it anyway, and it may simply have been restored before them.
 pub fn store_departure(
     departure: &Departure,
     own: &PeerGreeting,
@@ -72,7 +72,7 @@ pub fn store_departure(
 }
 
 /// Opens the log of a locked directory. Also returns the error of the database file, if that file is corrupt. Errors:
-/// `Corrupt` is about the log; `Io`.
+/// `Corrupt` if the log is corrupt; `Io`.
 pub fn open_log(directory: &mut MemberDirectory, defect: Option<Defect>) -> Result<(LocalWal, Option<Error>), Error> {
     if defect == Some(Defect::CorruptFile) && directory.is_member() {
         directory.overlook_database_file();
@@ -87,8 +87,8 @@ pub fn open_log(directory: &mut MemberDirectory, defect: Option<Defect>) -> Resu
     }
 }
 
-/// Copies the files of an outvoted member to `diverged/`, and returns that folder. The member then lacks its database
-/// file. Errors: `Io`, `NoSpace`, `Corrupt`.
+/// Copies the files of a member whose state differs from the quorum's to `diverged/`, and deletes its database file.
+/// Returns the folder of the copy. Errors: `Io`, `NoSpace`, `Corrupt`.
 pub fn keep_outvoted(
     directory: &MemberDirectory,
     store: &RaftStore,
@@ -102,8 +102,8 @@ pub fn keep_outvoted(
     Ok(folder)
 }
 
-/// The folder is named after the log and its last entry. So one log is copied once, whichever guard asks first, and the
-/// folder of an earlier log never passes for its copy.
+/// Copies the member's files to a folder in `diverged/` that is named after the log and its last entry. So a log is
+/// copied only once, whichever guard asks first, and an earlier log's folder is never mistaken for its copy.
 pub(super) fn keep_files(fs: &dyn FileSystem, dir: &Path, log: WalId, last: &LogPoint) -> Result<PathBuf, Error> {
     let name = format!("term-{}-entry-{}-log-{log}", last.term, last.index);
     DivergedFiles::of(fs, dir).keep(&name).map_err(|error| {

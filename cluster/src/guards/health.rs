@@ -1,6 +1,6 @@
 //! Decides stalls, NOSPACE and leadership transfers from one table of the members' health.
 //!
-//! Raft alone notices none of them: a member whose committer waits still answers heartbeats, and may go on leading.
+//! Raft alone notices none of these faults: a member whose committer hangs still answers heartbeats, and can lead.
 //!
 //! A member leaves service only if another member would serve its clients better: a quorum is ahead of it, or its own
 //! WAL cannot be written. The age of a disk call decides nothing, because shared storage pauses under all members at
@@ -20,9 +20,10 @@ use crate::table::MemberTable;
 /// A member is stalled if it takes more than this many election timeouts to apply what a quorum has applied. A slow
 /// flush delays a healthy member too, so one timeout is too short where the cause is unknown.
 const CATCH_UP_ELECTIONS: u32 = 5;
-/// The election timeouts between two leadership transfers of a leader that cannot be called. Each try delays writes.
+/// The election timeouts between two attempts to transfer the leadership away from a leader that a quorum cannot call.
+/// Each attempt delays writes.
 const TRANSFER_ELECTIONS: u32 = 30;
-/// The same for a leader that avoids the leadership.
+/// The election timeouts between two such attempts of a reluctant leader.
 const GIVE_WAY_ELECTIONS: u32 = 5;
 
 /// Why a member is out of service.
@@ -31,7 +32,8 @@ pub enum Stall {
     /// Its volume has no space for the log, or for a flush.
     #[error("the volume of this member is full; free space on it or enlarge it")]
     VolumeFull,
-    /// It does not apply what the others have committed. Older members know no other variant.
+    /// It does not apply what the others have committed, or has lost its directory. Older members cannot decode a third
+    /// variant.
     #[error("this member does not keep up with the others; check its disk, CPU and link")]
     NoProgress,
 }
@@ -39,11 +41,11 @@ pub enum Stall {
 /// The free space of a member's volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FreeSpace {
-    /// It takes puts.
+    /// The member accepts puts.
     Enough,
-    /// It refuses the puts of its own clients.
+    /// The member refuses the puts of its own clients.
     Short,
-    /// It cannot log, or cannot apply.
+    /// The member cannot log or apply writes.
     None,
 }
 
@@ -52,7 +54,7 @@ pub enum FreeSpace {
 pub struct MemberHealth {
     /// The last position that it has applied.
     pub applied: Position,
-    /// That of its volume.
+    /// The free space of its volume.
     pub free_space: FreeSpace,
     /// Set while it is out of service.
     pub stall: Option<Stall>,
@@ -63,7 +65,7 @@ pub struct MemberHealth {
 }
 
 impl MemberHealth {
-    /// Reads a running member. It never waits for the Raft thread or the committer.
+    /// Reads the health of a running member, without waiting for the Raft thread or the committer.
     pub fn of(keyspace: &Keyspace, handle: &ClusterHandle, stall: Option<Stall>, is_callable: bool) -> MemberHealth {
         let free_space = if handle.is_out_of_room() || keyspace.replica().lacks_room_to_follow() {
             FreeSpace::None
@@ -86,15 +88,15 @@ impl MemberHealth {
 /// The outcome of the last probe of another member.
 #[derive(Clone, Copy, Debug)]
 pub enum PeerHealth {
-    /// It has not answered, but may soon, or takes part over its own connections.
+    /// The member has not answered yet, or it takes part only over connections that it opens itself.
     Unknown,
-    /// It has not answered for a while.
+    /// The member has not answered for a while.
     Absent,
-    /// Its answer.
+    /// The member has reported this health.
     Reported(MemberHealth),
 }
 
-/// All that one member knows for a decision.
+/// Everything that one member knows when it decides on a `HealthAction`.
 #[derive(Debug)]
 pub struct HealthTable<'a> {
     /// This member.
@@ -105,30 +107,30 @@ pub struct HealthTable<'a> {
     pub members: &'a MemberTable,
     /// Its own health.
     pub own: MemberHealth,
-    /// That of the others.
+    /// The health of the other members.
     pub peers: BTreeMap<MemberId, PeerHealth>,
-    /// The members that have a NOSPACE alarm. True if only an operator may clear it.
+    /// The members that have a NOSPACE alarm. The value is true if only an operator may clear the alarm.
     pub alarms: BTreeMap<MemberId, bool>,
     /// The members that avoid the leadership.
     pub reluctant: &'a ReluctantMembers,
 }
 
-/// What a member is to do.
+/// An action that the health rules ask a member to take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HealthAction {
     /// Go out of service, or back into it.
     SetStall(Option<Stall>),
-    /// Begin or cease to raise NOSPACE for a short volume, which stops the puts of all members.
+    /// Start or stop raising NOSPACE when this member's volume is nearly full. The alarm stops the puts of all members.
     SetVolumeNeeded(bool),
-    /// Drop the log that is kept for others.
+    /// Drop the part of the log that is kept only for lagging members.
     ShedLog,
     /// Transfer the leadership, because this member is stalled.
     StepDown,
-    /// The same to a member that avoids the leadership, because no other serves.
+    /// Step down in favour of this reluctant member, because no other member is fit to lead.
     StepDownTo(MemberId),
-    /// Transfer it to this member, because a quorum cannot call the leader. Lease renewals need to.
+    /// Transfer the leadership to this member, because a quorum cannot call the leader, as lease renewals require.
     TransferTo(MemberId),
-    /// Transfer it to this member, because the leader avoids the leadership.
+    /// Transfer the leadership to this member, because the leader is reluctant.
     GiveWayTo(MemberId),
     /// Clear the NOSPACE alarm of a removed member.
     ClearAlarm(MemberId),
@@ -136,23 +138,24 @@ pub enum HealthAction {
     ClearShortage(MemberId),
 }
 
-/// The memory between two decisions. Times are those of a monotonic clock.
+/// The state that the health rules keep between two ticks. Times are on a monotonic clock.
 #[derive(Debug, Default)]
 pub struct HealthRules {
     standing: Standing,
     full_since: Option<Duration>,
-    /// A position that this member lacks, and since when a quorum is known to have applied it.
+    /// A position that this member has not applied, and the time since which a quorum is known to have applied it.
     behind: Option<(Position, Duration)>,
     is_volume_needed: bool,
-    /// What the successor of a reluctant leader must have applied, and by when.
+    /// The position that the successor of a reluctant leader must have applied, and the deadline for that.
     give_way_at: Option<(Position, Duration)>,
-    /// Actions that last as long as their cause are not repeated before these times.
+    /// The earliest times at which an action, or a transfer, is repeated while its cause lasts.
     next_repeat: Duration,
     next_transfer: Duration,
 }
 
 impl HealthRules {
-    /// Call this once per heartbeat, or four times per election timeout while nothing changes. `election` is the election timeout.
+    /// Returns the actions that are due. Call this once per heartbeat, or four times per election timeout while nothing
+    /// changes. `election` is the election timeout.
     pub fn tick(&mut self, now: Duration, election: Duration, table: &HealthTable<'_>) -> Vec<HealthAction> {
         let mut actions = Vec::new();
         let stall = self.stall(now, election, table);
@@ -181,7 +184,7 @@ impl HealthRules {
         actions
     }
 
-    /// The transfer that a leader in service is to begin.
+    /// The leadership transfer that a leader without a stall should begin, if any.
     fn transfer(&mut self, now: Duration, election: Duration, table: &HealthTable<'_>) -> Option<HealthAction> {
         if now < self.next_transfer {
             return None;
@@ -198,7 +201,7 @@ impl HealthRules {
         }
     }
 
-    /// Waits until the successor has caught up, because a member that lags still serves for a while.
+    /// Gives way only once the successor has caught up. Its health is not enough: a lagging member serves for a while.
     fn give_way(
         &mut self,
         now: Duration,
@@ -226,12 +229,12 @@ impl HealthRules {
             return Some(Stall::VolumeFull);
         }
 
-        // Without a quorum no member catches up, and clients hear of that as "no leader". A new leader gets time too.
+        // Lag counts only under a leader, and each new leader restarts the timer. Without one, clients get "no leader".
         let is_new_standing = std::mem::replace(&mut self.standing, table.standing) != table.standing;
         let is_lacked = |theirs: &Position| table.standing.leader.is_some() && *theirs > own.applied;
         let pending = self.behind.take().filter(|(theirs, _)| is_lacked(theirs));
 
-        // A large deletion, or equally slow disks, delay all members alike.
+        // Only lag behind a quorum counts. A large deletion, or equally slow disks, delay all members alike.
         let ahead = table.applied_by_others().filter(is_lacked);
         self.behind = pending.filter(|_| !is_new_standing).or(ahead.map(|theirs| (theirs, now)));
 
@@ -242,24 +245,25 @@ impl HealthRules {
 }
 
 impl HealthTable<'_> {
-    /// The members with a NOSPACE alarm, for `alarms`. With `are_sticky`, only an operator clears any.
+    /// Builds the field `alarms` from a keyspace. With `are_sticky`, only an operator may clear any of the alarms.
     pub fn alarms_of(keyspace: &Keyspace, are_sticky: bool) -> BTreeMap<MemberId, bool> {
         let alarms = keyspace.status().alarms.into_iter().filter(|alarm| alarm.kind == AlarmKind::NoSpace);
         alarms.map(|alarm| (alarm.member, are_sticky || keyspace.replica().is_alarm_asked_for(alarm))).collect()
     }
 
-    /// True if every other voter serves. This member may lack space, because of the very files that it would delete.
+    /// True if every other voter serves. This member must know a leader, unless its volume is full: the files that the
+    /// caller wants to delete may be what fills it.
     pub fn do_others_serve(&self) -> bool {
         let serves = |id| id == self.id || self.health_of(id).is_some_and(|health| health.serves());
         (self.own.has_leader || self.own.free_space == FreeSpace::None) && self.members.voters().all(serves)
     }
 
-    /// True if clients have somewhere else to go.
+    /// True if another voter serves, so that clients can use it instead.
     pub fn does_another_serve(&self) -> bool {
         self.members.voters().any(|id| id != self.id && self.health_of(id).is_some_and(|health| health.serves()))
     }
 
-    /// True if a member is known to take puts.
+    /// True if a member is known to serve and to accept puts.
     pub fn is_healthy(&self, id: MemberId) -> bool {
         self.health_of(id).is_some_and(|health| health.serves() && health.free_space == FreeSpace::Enough)
     }

@@ -1,16 +1,16 @@
-//! Identity first: who calls, whom it expects, and whose refusal counts.
+//! Checks the identity of a caller and of the member that it expects, and decides which refusals count.
 //!
 //! Ids alone prove nothing. A second installation with the same flags has the same cluster id and member ids, and an
 //! address may pass to any server. The token, the member name and the random id of the directory tell them apart.
 //!
-//! The token is that of the flags, and is not stored. Members that can call each other do not compare it.
-//! A member that cannot be called must have the receiver's token, unless one of the two has the default token.
+//! The token comes from `--initial-cluster-token`, and is not stored. Members that can call each other do not compare
+//! it. A member that cannot be called must have the receiver's token, unless one of the two has the default token.
 //!
-//! A refusal ends a member only if it comes from the member that was meant, on the directory that this member has
-//! published. `BothRemoved` lacks that proof, so it counts only from a quorum, or from the only other voter.
+//! A refusal stops a member only if it comes from the member that was called, on that member's published directory.
+//! `BothRemoved` lacks that proof, so it counts only from a quorum, or from the only other voter.
 //!
-//! If a sole voter is called by a member with a later table, it runs on a disk from before the cluster grew. Two
-//! callers do not count as such a member: one with a token of its own, and one from before `--force-new-cluster`.
+//! If a sole voter is called by a member with a later table, the voter runs on a disk from before the cluster grew. Two
+//! callers are exempt from this rule: one with another token, and one from before `--force-new-cluster`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,32 +21,32 @@ use storage::MemberId;
 use crate::node::Departure;
 use crate::table::MemberTable;
 
-/// A member may be restarted without its first flags, so a default proves no difference.
+/// A member may be restarted without its original flags. So a default token or name never proves a mismatch.
 const DEFAULT_TOKEN: &str = "etcd-cluster";
 const DEFAULT_NAME: &str = "default";
 
-/// The sender of a request. The ids are 0 while a new member does not know them. The packet cannot grow, so the later
-/// fields travel in headers.
+/// Identifies the sender of a request. The ids are 0 while a new member does not know them. The packet's encoding is
+/// fixed, so the fields that serde skips travel in headers.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct PeerGreeting {
     /// The id of the sender's cluster.
     pub cluster: u64,
     /// The sender.
     pub from: MemberId,
-    /// The member that it means to call.
+    /// The member that the sender wants to call.
     pub to: MemberId,
     /// The random id of the sender's directory.
     pub directory: u64,
-    /// The edition of the sender's table: a member that lags may not know its leader.
+    /// The edition of the sender's table. A lagging member accepts a leader that it does not know if this is newer.
     pub edition: u64,
     /// The sender's peer URLs in that table.
     pub peer_urls: Vec<String>,
     /// The sender's clock.
     pub wall_ms: u64,
-    /// `None` until the greeting is addressed.
+    /// `None` until [`addressed`](Self::addressed) sets it.
     #[serde(skip)]
     pub claim: Option<Claim>,
-    /// A random number of the sender's process, if it is a running member.
+    /// A random number that identifies the sender's process, if it is a running member.
     #[serde(skip)]
     pub incarnation: Option<u64>,
     /// The least time that the sender adds to every lease when it becomes the leader, if it is a running member.
@@ -54,16 +54,16 @@ pub struct PeerGreeting {
     pub lease_grace: Option<Duration>,
 }
 
-/// What a caller says beyond ids.
+/// The caller's token, and its description of the receiver.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Claim {
     /// Its `--initial-cluster-token`; `None` from a command that was given none.
     pub token: Option<String>,
-    /// The receiver as the caller's table has it; `None` if that member has never started.
+    /// The receiver according to the caller's table; `None` if that member has never started.
     pub expected: Option<ExpectedMember>,
 }
 
-/// A member as it has published itself.
+/// The published name and directory of the member that a caller expects.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExpectedMember {
     /// Its name.
@@ -93,14 +93,14 @@ pub enum PeerRefusal {
     /// The sender has run on another directory before.
     #[error("this member has run on another data directory before")]
     OtherDirectory,
-    /// The sender was removed, and so was the member that it means. No directory vouches for that, and a leftover of an
-    /// earlier installation says the same. Only for a sender with a claim.
+    /// The sender was removed, and so was the member that it calls. The sender cannot check this answer against a
+    /// directory id, and a server of an earlier installation would give it too. Only a sender with a claim gets it.
     #[error("it says that this member was removed, and it is not the member that was there")]
     BothRemoved,
-    /// Another process answers at the sender's peer URLs. Only for a sender with an incarnation, like the next one.
+    /// Another process answers at the sender's peer URLs. Only a sender with an incarnation gets this or `Vacant`.
     #[error("another server answers at this member's peer URLs; if this one is a copy, stop it")]
     Duplicate,
-    /// The receiver has the token and the name of the member that the sender means, and waits for a member entry.
+    /// The receiver has the token and the name of the member that the sender calls, and waits for a member entry.
     #[error("the server there has no usable data, and waits for a seat")]
     Vacant,
 }
@@ -114,26 +114,26 @@ pub struct ServerIdentity {
     pub name: String,
 }
 
-/// How the member of a running cluster is related to the server without that cluster's data that it calls.
+/// Whether a calling member of a running cluster means this server, which lacks that cluster's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kinship {
-    /// It means this server. A new store gives way to it.
+    /// The caller means this server. A store that this server has just created gives way to the cluster.
     Own,
-    /// It may mean this server. It stops a bootstrap, and nothing that runs.
+    /// The caller may mean this server. That prevents a bootstrap, but does not stop a running server.
     Unsure,
-    /// It means another server, whose address has passed to this one. It is ignored.
+    /// The caller means another server, whose address has passed to this one. The call is ignored.
     Foreign,
 }
 
 /// How another member has answered this one's last probe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reception {
-    /// Not at all.
+    /// It has not answered.
     #[default]
     Silent,
-    /// As a member.
+    /// It has accepted this member.
     Accepts,
-    /// With a refusal.
+    /// It has refused this member.
     Refuses(PeerRefusal),
 }
 
@@ -153,7 +153,7 @@ impl PeerGreeting {
         }
     }
 
-    /// Why this member refuses a caller that speaks as a member. `heard_directory` is that of the caller's earlier calls.
+    /// Why this member refuses a caller that claims to be a member. Its earlier calls named `heard_directory`.
     pub fn refusal_of(
         &self,
         caller: &PeerGreeting,
@@ -164,7 +164,7 @@ impl PeerGreeting {
             return Some(PeerRefusal::OtherCluster);
         }
 
-        // A verdict ends the caller. So it comes only from the member that the caller means, or from its successor.
+        // The refusals below can stop the caller. So only the member that was called, or its successor, gives them.
         let is_meant =
             caller.to == self.from && caller.expected().is_none_or(|meant| meant.directory == self.directory);
         if !is_meant && !table.removed.contains(&caller.to) {
@@ -192,12 +192,12 @@ impl PeerGreeting {
         is_colleague && is_meant && caller.edition > table.edition && table.voters().eq([self.from])
     }
 
-    /// True if a quorum has accepted this member on this directory.
+    /// True if the table has this member's directory id, which means that a quorum has accepted the directory.
     pub fn is_published_in(&self, table: &MemberTable) -> bool {
         table.published(self.from).is_some_and(|own| own.directory == self.directory)
     }
 
-    /// The end of this member, if another member's refusal can be true.
+    /// The departure that another member's refusal causes; `None` if this member goes on in spite of it.
     pub fn departure_after(&self, refusal: PeerRefusal, table: &MemberTable) -> Option<Departure> {
         match refusal {
             PeerRefusal::Removed => Some(Departure::Removed),
@@ -211,10 +211,10 @@ impl PeerGreeting {
         }
     }
 
-    /// The same for a running member, which no refusal ends while a quorum works with it.
+    /// The departure that the others' refusals cause for a running member; `None` while a quorum accepts the member.
     ///
-    /// That needs `has_had_leader` too: members that return after a `--force-new-cluster` elsewhere accept each other,
-    /// and must not elect a second leader.
+    /// A quorum protects the member only if it `has_had_leader`. Members that return after a `--force-new-cluster`
+    /// elsewhere accept each other, and must not elect a second leader.
     pub fn expulsion(
         &self,
         table: &MemberTable,
@@ -238,8 +238,8 @@ impl PeerGreeting {
         })
     }
 
-    /// The members whose refusals no longer count, including those of `before`: a quorum has kept working with this
-    /// member in spite of them. Otherwise one member that was forced by mistake would end the others at their next
+    /// Adds to `before` the members that claim that this one was removed, while a quorum still works with it. Their
+    /// refusals no longer count. Otherwise, one member that was forced by mistake would stop the others at their
     /// restart.
     pub fn overruled(
         &self,
@@ -285,18 +285,19 @@ impl ServerIdentity {
         }
     }
 
-    /// True if the caller was given a token of its own. A cluster on a copy of this server's data has its ids too.
+    /// True if the caller has a different token that is not the default. That is the only sign of a test cluster that
+    /// runs on a copy of this server's data, because the copy has the same ids.
     pub fn is_drill(&self, caller: &PeerGreeting) -> bool {
         caller.token().is_some_and(|token| token != self.token && token != DEFAULT_TOKEN)
     }
 
-    /// Why this member refuses a caller that is no member: a server that looks for its entry, or `resize`.
+    /// Why this member refuses a caller that is not a member: a server that looks for its member entry, or `resize`.
     pub fn refusal_of_outsider(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
         caller.token().is_some_and(|token| token != self.token).then_some(PeerRefusal::OtherCluster)
     }
 
-    /// Why this member refuses to send messages over a caller's own connection. That caller has not been reached at its
-    /// member's peer URLs, so with another token it is a clone.
+    /// Why this member refuses to send messages over a connection that the caller has opened. Such a caller has not
+    /// been reached at its member's peer URLs, so with another token it is a clone.
     pub fn refusal_of_collector(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
         (self.is_drill(caller) && self.token != DEFAULT_TOKEN).then_some(PeerRefusal::OtherCluster)
     }
@@ -309,7 +310,7 @@ impl ServerIdentity {
         has_other_name && has_other_urls && self.name != DEFAULT_NAME && table.members.len() > 1
     }
 
-    /// Checks that this server may take the entry of a member, in a cluster with this token.
+    /// Checks that this server may replace the member `old`, in a cluster with this token.
     pub fn check_succeeds(&self, old: MemberId, table: &MemberTable, token: &str) -> Result<(), Mismatch> {
         match table.published(old) {
             _ if self.token != token => Err(Mismatch::Token),
@@ -318,7 +319,7 @@ impl ServerIdentity {
         }
     }
 
-    /// The owner of this server's directory, if the flags describe another member of the directory's table.
+    /// The name of the member that owns this directory, if the flags describe a different member of the same table.
     pub fn other_owner<'a>(&self, peer_urls: &[String], owner: MemberId, table: &'a MemberTable) -> Option<&'a str> {
         let owner_name = &table.published(owner).filter(|published| published.name != self.name)?.name;
         let is_this_server = |id: &MemberId| {
@@ -330,7 +331,7 @@ impl ServerIdentity {
     }
 }
 
-/// Why a server at a member's peer URLs is not that member's successor.
+/// Why a server at a member's peer URLs may not replace that member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Mismatch {
     /// The tokens differ.

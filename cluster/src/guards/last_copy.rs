@@ -1,8 +1,8 @@
-//! A snapshot replaces a member's files. If it lacks their writes, they are copied to `diverged/` first.
+//! Replaces a member's files by a snapshot. If the snapshot lacks their writes, they are copied to `diverged/` first.
 //!
 //! A snapshot with a later term at an earlier position proves that the member's log is wrong. The sender's list of
-//! terms reveals more such cases. But a list that 0.5.0 stored may have gaps, so the list alone never costs a member
-//! its vote.
+//! terms reveals more such cases. But a list that 0.5.0 stored may have gaps, so the list alone never bans a member
+//! from voting.
 
 use std::path::Path;
 
@@ -20,7 +20,7 @@ pub use crate::store::TermEnds;
 /// A locked directory that is to get a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotReceiver<'a> {
-    /// The member that it is, or is to become.
+    /// The id of the directory's member, or of the member that it is to become.
     pub id: MemberId,
     /// Its files.
     pub directory: &'a MemberDirectory,
@@ -33,7 +33,7 @@ pub struct SnapshotReceiver<'a> {
 }
 
 impl SnapshotReceiver<'_> {
-    /// True if the snapshot at this point is of use. Errors: the member has diverged, and later starts will know that.
+    /// True if the snapshot at `point` is usable. Errors: the member has diverged, which is recorded for later starts.
     pub fn accepts(self, point: &LogPoint, terms: &TermEnds) -> Result<bool, Departure> {
         let SnapshotReceiver { id, directory, store, fs, dir } = self;
         if !directory.is_member() {
@@ -51,7 +51,7 @@ impl SnapshotReceiver<'_> {
             return Ok(false);
         }
 
-        // The stored commit may lag behind a missing file.
+        // Without a database file, the stored commit index may be stale, so every entry counts as committed.
         let last = store.last_committed(flushed.unwrap_or(Position(u64::MAX)));
         if terms.exclude(&last) {
             error!("the snapshot lacks writes of this member, so its files are copied to diverged/, which needs space");

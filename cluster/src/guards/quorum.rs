@@ -1,4 +1,4 @@
-//! A remedy never costs the quorum: decides when a member may leave service to resync.
+//! Decides when a member may leave service to resync without costing the quorum.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::table::MemberTable;
 /// A permitted member leaves within this many election timeouts. After that, the leader sees it as silent.
 const LEAVING_ELECTIONS: u32 = 5;
 
-/// The leader's permissions to leave service for a snapshot transfer, one member at a time.
+/// Permits members to leave service for a snapshot transfer, one at a time. Only the leader uses it.
 #[derive(Debug, Default)]
 pub struct LeavePermits {
     term: u64,
@@ -31,11 +31,11 @@ pub struct LeaveRequest {
 }
 
 impl LeavePermits {
-    /// True if all other voters are healthy, are a quorum, and none has just been permitted to leave.
+    /// Grants the request if the other voters are all healthy and form a quorum, and no recent permit is still open.
     pub fn grant(&mut self, request: LeaveRequest, table: &MemberTable, is_healthy: impl Fn(MemberId) -> bool) -> bool {
         let leaving_until = request.now + LEAVING_ELECTIONS * request.election;
         if self.term != request.term {
-            // The last leader may have given a permission.
+            // The previous leader may have granted a permit, so wait until that would have expired.
             *self = LeavePermits { term: request.term, closed_until: leaving_until };
         }
 

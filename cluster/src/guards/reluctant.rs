@@ -1,7 +1,7 @@
 //! The *reluctant* members: those that avoid the leadership, because they have `--avoid-leadership` or are stopping.
 //!
-//! Such a member cannot refuse to lead. If `a` and the small `c` commit a write while `b` lags, and `a` dies, only `c` can
-//! win. So it campaigns late, is a leader's last choice for a transfer, and hands the leadership on when it has won.
+//! Such a member cannot refuse to lead. If `a` and the reluctant `c` commit a write while `b` lags, and `a` dies, only
+//! `c` can win. So it campaigns late, is a leader's last choice for a transfer, and hands the leadership on if it wins.
 //!
 //! - It asks for no votes for two election timeouts after it has noticed the loss of the leader, or has started. The wait
 //!   ends early if it must refuse a candidate with a worse log.

@@ -1,4 +1,4 @@
-//! Chooses whom a member asks to renew a lease.
+//! Chooses which members to ask for a lease renewal.
 //!
 //! A member learns of a new leader only after its vote is on the disk, and a renewal must not wait for that. So it asks
 //! the member that renewed last. If that one refuses or is slow, it asks all members, again and again. Only a leader renews.
@@ -11,22 +11,22 @@ use std::time::Duration;
 
 use storage::MemberId;
 
-/// The heartbeats for which only the first member is asked.
+/// For this many heartbeats, only the first member is asked.
 const HEAD_START: u32 = 2;
 
-/// The search of one renewal. Times count from its beginning.
+/// The search for a member that performs one renewal. Times count from the start of the search.
 #[derive(Debug)]
 pub struct RenewerSearch {
     heartbeat: Duration,
     pause_max: Duration,
-    /// When each member without an open question is asked next.
+    /// When to ask each member next. A member is left out while its answer is pending.
     due: BTreeMap<MemberId, Duration>,
     /// The last pause of each member that has refused.
     pauses: BTreeMap<MemberId, Duration>,
 }
 
 impl RenewerSearch {
-    /// `first` need not be among the voters: the table may be old.
+    /// Starts a search that asks `first` at once. `first` need not be among the voters, because the table may be old.
     pub fn new(
         first: MemberId,
         voters: impl Iterator<Item = MemberId>,
@@ -44,7 +44,7 @@ impl RenewerSearch {
         asked
     }
 
-    /// When the next member is to be asked; `None` while each has an open question.
+    /// When the next member is to be asked; `None` while the answers of all members are pending.
     pub fn next_due(&self) -> Option<Duration> {
         self.due.values().min().copied()
     }

@@ -23,7 +23,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// `answers` includes the member's own.
+    /// Compares the state `own` with the members' `answers`, which include this member's own.
     pub fn of<T>(
         own: &T,
         answers: &BTreeMap<MemberId, T>,
@@ -45,8 +45,8 @@ impl Verdict {
         }
     }
 
-    /// The verdict at the moment when the member acts. If the table is about to change, its quorum decides nothing.
-    /// That quorum may include a removed voter, without which the others are no quorum and cannot send a snapshot.
+    /// Checks the verdict again just before the member acts. `Outvoted` becomes `Undecided` if the newest table differs
+    /// from `asked`. The old quorum may include a removed voter, and without it the others can send no snapshot.
     #[must_use]
     pub fn now(self, asked: &MemberTable, store: &RaftStore) -> Verdict {
         if self == Verdict::Outvoted && store.newest_table() != *asked { Verdict::Undecided } else { self }

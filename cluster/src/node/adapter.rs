@@ -30,7 +30,7 @@ use super::{NodeSettings, TICKS_PER_HEARTBEAT};
 use crate::raft_logger;
 use crate::store::RaftStore;
 
-/// An append has up to so many bytes of entries, or one larger entry.
+/// The most bytes of entries in one append. A single larger entry is sent alone.
 pub(super) const APPEND_BYTES_MAX: u64 = 1 << 20;
 
 /// One member's raft-rs.
@@ -44,9 +44,9 @@ impl Deref for RaftAdapter {
     }
 }
 
-/// The calls of raft-rs's own interface.
+/// The calls that are passed on to raft-rs.
 impl RaftAdapter {
-    /// Raft as it starts from the files.
+    /// Starts raft from the stored log. A sole voter campaigns at once.
     pub(super) fn new(settings: NodeSettings, store: &RaftStore) -> raft::Result<RaftAdapter> {
         let config = Config {
             id: settings.id.0,
@@ -55,7 +55,7 @@ impl RaftAdapter {
             election_tick: settings.election_ticks,
             pre_vote: true,
             check_quorum: true,
-            // No clock decides what a read sees.
+            // Reads are confirmed by a quorum, not by a leader lease, so they depend on no clock.
             read_only_option: raft::ReadOnlyOption::Safe,
             max_size_per_msg: APPEND_BYTES_MAX,
             max_inflight_msgs: 64,
@@ -74,12 +74,12 @@ impl RaftAdapter {
         self.0.tick();
     }
 
-    /// Raft refuses the answers of members that it does not know, which needs no handling.
+    /// Steps a message. The error is ignored: raft refuses answers of unknown members, which needs no handling.
     pub(super) fn step(&mut self, message: Message) {
         drop(self.0.step(message));
     }
 
-    /// `RawNode::propose` would copy the frame.
+    /// Proposes a frame. It builds the message itself, because `RawNode::propose` would copy the frame.
     pub(super) fn propose(&mut self, proposer: u64, frame: Bytes) -> raft::Result<()> {
         let entries = vec![Entry { data: frame, ..Entry::default() }].into();
         self.0.step(Message { msg_type: MessageType::MsgPropose, from: proposer, entries, ..Message::default() })
@@ -128,16 +128,16 @@ impl RaftAdapter {
         self.0.campaign()
     }
 
-    /// Replaces raft's own random number.
+    /// Replaces raft's randomized election timeout.
     #[cfg(test)]
     pub(crate) fn set_election_timeout(&mut self, ticks: usize) {
         self.0.raft.set_randomized_election_timeout(ticks);
     }
 }
 
-/// The edits, in the order of the table.
+/// The edits, in the order of the table at the top of this file.
 impl RaftAdapter {
-    /// Clears the leader of a learner that has not heard it for an election timeout.
+    /// Makes a learner forget a leader that it has not heard from for an election timeout.
     pub(super) fn forget_silent_leader(&mut self) {
         let raft = &mut self.0.raft;
         if raft.state == StateRole::Follower && !raft.promotable() && raft.pass_election_timeout() {
@@ -145,7 +145,7 @@ impl RaftAdapter {
         }
     }
 
-    /// Steps the answer to a heartbeat, and leaves the entries on their way to its sender as they are.
+    /// Steps the answer to a heartbeat, without resending the entries that are in flight to that follower.
     pub(super) fn step_without_resending(&mut self, answer: Message) {
         let from = answer.from;
         let Some(progress) = self.0.raft.mut_prs().get_mut(from) else { return };
@@ -168,7 +168,7 @@ impl RaftAdapter {
         self.0.raft.msgs.push(question);
     }
 
-    /// Lets raft probe again if a member confirms the entries before a probe, and not those of the probe.
+    /// Lets raft probe a follower again if the follower confirms only the entries before the last probe.
     pub(super) fn resume_lost_probe(&mut self, confirmation: &Message) {
         if let Some(progress) = self.0.raft.mut_prs().get_mut(confirmation.from)
             && progress.state == ProgressState::Probe
@@ -183,7 +183,7 @@ impl RaftAdapter {
         self.0.raft.send_append(to);
     }
 
-    /// Steps an append, and confirms no entry behind `last`.
+    /// Steps an append, and confirms no entry after `last`.
     pub(super) fn step_confirming_at_most(&mut self, append: Message, last: u64) {
         self.step(append);
         if let Some(answer) = self.0.raft.msgs.last_mut()
@@ -200,7 +200,7 @@ impl RaftAdapter {
         self.0.raft.msgs.iter_mut().skip(before).for_each(|heartbeat| heartbeat.context = context.clone());
     }
 
-    /// Answers a read with the present commit. The caller must know that this member still leads.
+    /// Answers a read with the current commit index. The caller must know that this member still leads.
     pub(super) fn answer_read(&mut self, question: Message) {
         let index = self.raft.raft_log.committed;
         let answer = self.message(MessageType::MsgReadIndexResp, question.from);

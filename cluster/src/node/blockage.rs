@@ -1,7 +1,7 @@
 //! Notices that writes do not commit although there is a leader.
 //!
-//! Heartbeats and reads are small, and have their own connection. They pass where entries and proposals do not, and they
-//! need no disk. So each member watches the writes themselves: its commit, and the return of its own proposals.
+//! Heartbeats and reads are small, have their own connection, and need no disk. So they can pass where entries and
+//! proposals do not. Each member therefore checks that its commit index advances, and that its proposals come back.
 
 use std::collections::VecDeque;
 
@@ -10,9 +10,9 @@ use raft::prelude::Entry;
 
 use super::RaftNode;
 
-/// The election timeouts for which writes may make no progress.
+/// Writes count as blocked after this many election timeouts without progress.
 pub(super) const BLOCKED_ELECTIONS: usize = 5;
-/// The committer has up to eight frames in flight, and a fence.
+/// The proposals that a member tracks: the committer has up to eight frames in flight, and one fence.
 const PROPOSED_MAX: usize = 9;
 
 /// Why the writes of a member that knows a leader do not commit.
@@ -27,27 +27,28 @@ pub enum WriteBlockage {
     LostProposals,
 }
 
-/// The waits of one member, in ticks.
+/// How long this member's writes have waited, in ticks.
 #[derive(Default)]
 pub(super) struct WriteWaits {
     committed: u64,
-    /// For how long the commit has stayed there, although an entry waits.
+    /// The ticks for which the commit index has stayed at `committed` although an entry waits.
     commit_ticks: usize,
     /// The last frames that this member has proposed, newest first.
     proposed: VecDeque<OwnFrame>,
-    /// When it first proposed a frame after the last one came back.
+    /// The tick of the first proposal since a frame last came back from the leader.
     waiting_since: Option<usize>,
     last_proposed_at: usize,
 }
 
 struct OwnFrame {
     bytes: Bytes,
-    /// The committer repeats a frame until it has applied it, which on a full volume is long after its return.
+    /// True once the leader has sent the frame back. The committer still repeats the frame until it has applied it,
+    /// which on a full volume is much later.
     is_back: bool,
 }
 
 impl RaftNode {
-    /// `None` without a leader, which is reason enough.
+    /// Why writes are blocked, if they are. Without a leader it is `None`, because that already explains the wait.
     pub(crate) fn write_blockage(&self) -> Option<WriteBlockage> {
         self.view.standing.leader?;
         if self.has_commit_waited(BLOCKED_ELECTIONS) {
@@ -59,12 +60,13 @@ impl RaftNode {
         }
     }
 
-    /// True if an entry has waited for so many election timeouts, and none was committed meanwhile.
+    /// True if an entry has waited for `elections` election timeouts, and no entry was committed meanwhile.
     pub(super) fn has_commit_waited(&self, elections: usize) -> bool {
         self.write_waits.commit_ticks >= elections * self.settings.election_ticks
     }
 
-    /// The committer repeats a proposal until it comes back. So only the time up to the last repetition counts.
+    /// True if this member's proposals have not come back for too long. The committer repeats a proposal until it comes
+    /// back, so only the time up to the last repetition counts.
     pub(super) fn has_lost_proposals(&self) -> bool {
         let waits = &self.write_waits;
         waits.waiting_since.is_some_and(|since| waits.last_proposed_at - since >= self.return_ticks_max())
@@ -100,7 +102,7 @@ impl RaftNode {
         }
     }
 
-    /// Call this on each tick.
+    /// Updates the timers for the commit index and for proposals. Call this on each tick.
     pub(super) fn time_writes(&mut self) {
         let raft = &self.raw.raft;
         let committed = raft.raft_log.committed;
@@ -110,7 +112,7 @@ impl RaftNode {
         let has_stayed = std::mem::replace(&mut waits.committed, committed) == committed;
         waits.commit_ticks = if is_waiting && has_stayed { waits.commit_ticks + 1 } else { 0 };
 
-        // Proposals also wait behind a paused disk or a large entry.
+        // A proposal that waits behind a paused disk or a large entry does not count as lost.
         let has_other_cause = self.has_commit_waited(1) || self.has_write_older_than(1);
         let is_follower = self.view.standing.leader.is_some() && !self.leads();
         let is_given_up = self.ticks - self.write_waits.last_proposed_at > self.return_ticks_max();
@@ -122,7 +124,7 @@ impl RaftNode {
         }
     }
 
-    /// A frame travels to the leader, and from there to every follower.
+    /// The ticks that a proposal may take to come back. It travels to the leader, and from there to every follower.
     fn return_ticks_max(&self) -> usize {
         let awaited = self.write_waits.proposed.iter().filter(|own| !own.is_back);
         let bytes = awaited.map(|own| own.bytes.len()).max().unwrap_or(0);

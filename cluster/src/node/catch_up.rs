@@ -6,7 +6,7 @@ use super::{RaftNode, Surroundings};
 use crate::store::OldEntryReader;
 
 impl RaftNode {
-    /// Orders a background read of the entries that raft has asked for and not found in memory.
+    /// Starts a background read of the entries that raft has asked for and not found in memory.
     pub(super) fn order_old_entries(&mut self, around: &mut impl Surroundings) {
         while let Some(first) = self.store.next_order() {
             if !around.read_ahead(first) {
@@ -16,7 +16,7 @@ impl RaftNode {
         }
     }
 
-    /// Sends each follower as much as is in memory and its window takes. The first miss orders more.
+    /// Sends each follower the entries that are in memory and fit its window. The first missing entry requests a read.
     pub(super) fn send_read_entries(&mut self) {
         for id in self.followers_behind_cache() {
             while let Some(next) = self.next_old_entry(id) {
@@ -40,7 +40,7 @@ impl RaftNode {
         others.filter(|id| self.next_old_entry(*id).is_some()).collect()
     }
 
-    /// The next entry for a follower of this leader, if only the disk has it.
+    /// The index that this leader sends to a follower next, if that entry is only on the disk.
     pub(super) fn next_old_entry(&self, id: MemberId) -> Option<u64> {
         let next = self.raw.raft.prs().get(id.0).filter(|_| self.leads())?.next_idx;
         self.store.is_only_on_disk(next).then_some(next)

@@ -1,5 +1,5 @@
-//! Changes of the members. A change that could cost the quorum waits for a *roll call*: the voters that it needs must
-//! answer a new heartbeat, and fsync what was committed when the change was asked for. An answer alone is not enough,
+//! Membership changes. A change that could cost the quorum waits for a *roll call*: the voters that it needs must
+//! answer a new heartbeat, and fsync what was committed when the change was requested. An answer alone is not enough,
 //! because a member whose disk hangs still answers.
 
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ use crate::table::{ChangeRefusal, MemberChange, MemberTable};
 /// The election timeouts after which a roll call fails.
 const ROLL_CALL_ELECTIONS: usize = 2;
 
-/// What one new table is to differ by.
+/// A requested membership change, which becomes one new table.
 pub(crate) struct AskedChange {
     pub(crate) id: MemberId,
     pub(crate) change: MemberChange,
@@ -24,22 +24,22 @@ pub(crate) struct AskedChange {
     pub(crate) successor: Option<MemberId>,
 }
 
-/// A change, and the members that have answered since it was asked for.
+/// A pending change, and the members that have answered a heartbeat since it was requested.
 pub(super) struct RollCall {
     asked: AskedChange,
     reply: oneshot::Sender<ChangeOutcome>,
-    /// The context of its heartbeats, which the answers repeat. It is shorter than the name of any read.
+    /// The context of the roll call's heartbeats, which the answers repeat. It is shorter than any read's context.
     name: Bytes,
     /// The tick at which the silent members count as down.
     deadline: usize,
-    /// The commit when it began.
+    /// The commit index when the roll call began.
     commit: u64,
     present: BTreeSet<MemberId>,
 }
 
 impl RaftNode {
     pub(super) fn ask_for_change(&mut self, asked: AskedChange, reply: oneshot::Sender<ChangeOutcome>) {
-        // Followers exchange no messages, so a new leader may not have heard a healthy member yet.
+        // Assume at first that all members answer: a new leader may not have heard from a healthy follower yet.
         if let Err(refusal) = self.next_table(&asked, |_| true) {
             return drop(reply.send(Err(refusal)));
         }
@@ -87,7 +87,7 @@ impl RaftNode {
 
     fn propose_table(&mut self, next: &MemberTable, reply: oneshot::Sender<ChangeOutcome>) {
         if next.removed.contains(&self.settings.id) {
-            // A leader that ends could leave the others unaware that its removal is committed.
+            // The leader hands over first. If it removed itself, it could stop before the others learn of the commit.
             self.hand_over(None);
             return drop(reply.send(Err(ChangeRefusal::NotNow)));
         }

@@ -1,10 +1,10 @@
-//! Notices a member whose committed entries contradict another's, before raft panics or confirms what it has not seen.
+//! Detects committed entries that contradict another member's, before raft panics or confirms entries unchecked.
 //!
 //! Logs diverge like that when a quorum loses entries: a disk lied about an fsync, or a machine was rolled back. The
 //! elected leader's log wins. The diverged member keeps its files and never votes again.
 //!
-//! A member stores its commit with the next write, or after two election timeouts. Storing each commit would cost a
-//! second fsync per write. So after a crash, a member may take its last committed entries for uncommitted ones.
+//! A member persists its commit index with the next write, or after two election timeouts. Doing so at once would cost
+//! a second fsync per write. So after a crash, a member may mistake its last committed entries for uncommitted ones.
 
 use raft::prelude::{Entry, Message, MessageType};
 use storage::dir::StartBan;
@@ -14,7 +14,7 @@ use super::notes::MessageNotes;
 use super::{Departure, RaftNode};
 
 impl Departure {
-    /// The end of a member that has committed what its cluster lacks.
+    /// The departure of a member that has committed entries which its cluster lacks.
     pub fn diverged(reason: &str) -> Departure {
         Departure::Diverged(format!(
             "{}{reason}, so a majority has lost writes that this member has; save them with `sternpost export etcd`, from \
@@ -30,18 +30,18 @@ impl Departure {
 }
 
 impl RaftNode {
-    /// Checks a message of the leader of this term or a later one.
+    /// Checks that a message from the leader of this or a later term agrees with the committed entries here.
     pub(super) fn check_leader(&self, message: &Message, notes: MessageNotes) -> Result<(), Departure> {
         let log = &self.raw.raft.raft_log;
         if let MessageNotes::Heartbeat { committed_term, .. } = notes {
             let own = log.term(message.commit).ok().filter(|term| *term > 0);
             let is_other = own.zip(committed_term).is_some_and(|(own, told)| own != told);
-            // The leader names only entries that this member has confirmed.
+            // A heartbeat commits only entries that this member has confirmed, so a mismatch means it has lost them.
             return if message.commit > log.last_index() || is_other { Err(Departure::Forgetful) } else { Ok(()) };
         }
 
         let contradiction = match message.msg_type {
-            // A leader answers reads with an entry of its own term.
+            // A leader answers a read with the index of an entry of its own term.
             MessageType::MsgReadIndexResp => Some(message.index).filter(|index| self.contradicts(*index, message.term)),
             MessageType::MsgAppend | MessageType::MsgSnapshot => {
                 let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
@@ -54,7 +54,8 @@ impl RaftNode {
         Err(Departure::diverged(&format!("the leader {:x} has another entry at position {index}", message.from)))
     }
 
-    /// After a crash, only a stored commit keeps another leader from replacing the last write without notice.
+    /// Persists the commit index once it has not moved for an election timeout. Otherwise, after a crash, another
+    /// leader could replace the last write unnoticed.
     pub(super) fn store_commit_at_rest(&mut self) {
         if !self.ticks.is_multiple_of(self.settings.election_ticks) {
             return;
@@ -87,8 +88,8 @@ impl RaftNode {
             && (has_other_commit || self.contradicts(request.index, request.log_term))
     }
 
-    /// Raft answers an append below its commit by confirming the commit, unseen. That is right only if the committed
-    /// entries came from this leader; else the confirmation ends where the append does.
+    /// Steps an append. Raft answers an append below its commit index by confirming that index, unchecked. That is
+    /// right only if the committed entries came from this leader. Otherwise this confirms only up to the append's end.
     pub(super) fn take_append(&mut self, append: Message) {
         let (committed, committed_term) = self.raw.raft.raft_log.commit_info();
         let end = append.index + append.entries.len() as u64;
@@ -119,7 +120,7 @@ impl RaftNode {
         let trimmed = log.first_index() - 1;
         match index {
             _ if index > log.committed => false,
-            // Terms never fall along a log.
+            // Terms never decrease along a log.
             _ if index < trimmed => log.term(trimmed).is_ok_and(|later| later < term),
             _ => !log.match_term(index, term),
         }

@@ -1,7 +1,7 @@
-//! Keeps a leader from sending entries again that are still on their way.
+//! Keeps a leader from resending entries that are still in flight.
 //!
-//! Raft takes an answer to a heartbeat as a sign that everything before it has arrived or is lost. But heartbeats
-//! overtake entries. So the leader sends an empty append behind the entries instead, and the answer to that decides.
+//! Raft assumes that a follower which answers a heartbeat has received or lost all earlier entries. But here heartbeats
+//! overtake entries. So the leader sends an empty append after the entries, and resends them only if that is rejected.
 
 use raft::ProgressState;
 use raft::prelude::Message;
@@ -23,7 +23,7 @@ impl RaftNode {
         let sent = progress.next_idx - 1;
 
         self.raw.step_without_resending(message);
-        // Each read brings an answer, and one question per heartbeat is enough.
+        // Each read causes a heartbeat answer too, so send at most one empty append per heartbeat interval.
         if self.asked_for_arrival.insert(MemberId(from)) {
             self.raw.ask_for_arrival(from, sent);
         }

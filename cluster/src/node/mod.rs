@@ -60,7 +60,7 @@ use crate::reads::PendingReads;
 use crate::store::RaftStore;
 use crate::table::{ChangeRefusal, LOG_VERSION, MemberTable};
 
-/// Finer ticks make two members stand for election at the same moment less often.
+/// The ticks per heartbeat. Finer ticks make it rarer that two members campaign at the same moment.
 pub const TICKS_PER_HEARTBEAT: u32 = 4;
 
 /// The settings of one member.
@@ -68,9 +68,9 @@ pub const TICKS_PER_HEARTBEAT: u32 = 4;
 pub struct NodeSettings {
     /// Its id.
     pub id: MemberId,
-    /// The ticks of silence after which it may stand for election. It waits up to twice as long.
+    /// The election timeout, in ticks. The member campaigns after one to two timeouts without a leader.
     pub election_ticks: usize,
-    /// The bytes of log that it keeps for members that lag.
+    /// The size of the log's *tail*: the newest entries, which stay after a flush for members that lag.
     pub tail_bytes: u64,
 }
 
@@ -103,10 +103,10 @@ pub enum Departure {
          remove the member, and add it again with an empty directory and --initial-cluster-state=existing"
     )]
     Forgetful,
-    /// It may have writes that its cluster lacks. The line is the reason of its `StartBan`.
+    /// It may have writes that its cluster lacks. The text is also stored as the reason in its `StartBan`.
     #[error("{0}")]
     Diverged(String),
-    /// Anything else, in one line.
+    /// Any other failure, described in one line.
     #[error("{0}")]
     Failed(String),
 }
@@ -122,24 +122,24 @@ pub(crate) enum NodeInput {
     Propose(Bytes),
     Read(oneshot::Sender<Position>),
     Change(AskedChange, oneshot::Sender<ChangeOutcome>),
-    /// Hands the leadership to this member, or to the best one.
+    /// Transfers the leadership to the given member, or else to the best successor.
     HandOver(Option<MemberId>),
     Transfer(MemberId, TransferEvent),
     /// Begins a resync, for this reason.
     StartOver(String),
-    /// Old entries are in memory now.
+    /// The reader has loaded the requested old entries into memory.
     EntriesRead,
-    /// The log's writer has finished.
+    /// The log's writer has finished a write.
     Written,
     /// The connection to the leader has broken, perhaps with a proposal on it.
     LinkBroken,
-    /// Frees the flushed part of the log, whoever may need it.
+    /// Frees the flushed part of the log, even if a lagging member needs it.
     ShedLog,
 }
 
-/// The effects of a node beside its disk.
+/// Everything that a node does to the outside, apart from writing its log.
 pub(crate) trait Surroundings {
-    /// False if a message was dropped.
+    /// Sends messages to a member. Returns false if one was dropped.
     fn send(&mut self, to: MemberId, messages: Vec<PeerMessage>) -> bool;
     /// The view or the committed position may have changed.
     fn changed(&mut self, view: &ClusterView);
@@ -156,15 +156,15 @@ pub(crate) struct RaftNode {
     pub(crate) raw: RaftAdapter,
     pub(crate) view: ClusterView,
     pub(crate) reluctant: ReluctantMembers,
-    /// The members that do not answer this one's probes. Raft cannot tell: followers send each other nothing.
+    /// The members that do not answer this one's probes. Raft cannot know them, because followers exchange no messages.
     pub(crate) absent: Arc<Mutex<BTreeSet<MemberId>>>,
     store: RaftStore,
     settings: NodeSettings,
     reads: PendingReads,
     ticks: usize,
-    /// The commit at the last check, which runs once per election timeout.
+    /// The commit index at the last `store_commit_at_rest` check, which runs once per election timeout.
     resting_commit: u64,
-    /// The commits at the last two quarters of an election timeout, the older one first.
+    /// The last two samples of the commit index, older first. It is sampled four times per election timeout.
     recent_commits: [u64; 2],
     /// The last entry that every member is known to have.
     pub(crate) everywhere: u64,
@@ -175,7 +175,7 @@ pub(crate) struct RaftNode {
     /// Proposed tables, by index and term.
     changes: BTreeMap<(u64, u64), oneshot::Sender<ChangeOutcome>>,
     roll_call: Option<RollCall>,
-    /// Counts them.
+    /// The number of roll calls so far, which makes their contexts unique.
     roll_calls: u64,
     pins: LogPins,
     proposals: Proposals,
@@ -187,7 +187,7 @@ pub(crate) struct RaftNode {
     resignation: Resignation,
     /// The members that were asked since the last heartbeat whether their entries have arrived.
     asked_for_arrival: BTreeSet<MemberId>,
-    /// True while the log is out of space. `raw` is ahead of the files then, and must not be used.
+    /// True while the log is out of space. `raw` then has state that the files lack, and must not be used.
     is_silent: bool,
 }
 
@@ -271,8 +271,8 @@ impl RaftNode {
             && self.store.has_only_cached_frames(unsent.fold(raft.raft_log.applied + 1, u64::min))
     }
 
-    /// The ticks that may come together, at the time of the last. An election, a wait for the leader's disk and the
-    /// removal of files need each tick at its time.
+    /// How many ticks the thread may sleep, to handle them together afterwards. It is 1 during an election, a leader's
+    /// fsync and the removal of files, which need each tick on time.
     pub(crate) fn ticks_to_sleep(&self) -> u32 {
         let raft = &self.raw.raft;
         if self.view.standing.leader.is_none() || self.store.has_file_to_free() {
@@ -330,7 +330,7 @@ impl RaftNode {
         self.heard.insert(from, self.ticks);
         let is_current = message.term >= self.raw.raft.term;
         let is_for_leader = self.leads() && message.term == self.raw.raft.term;
-        // Also for a leader of an earlier term: the answer that tells it of the new term is a confirmation too.
+        // A heartbeat lets a confirmation be repeated, even an old leader's: a confirmation tells it the new term.
         if message.msg_type == MessageType::MsgHeartbeat {
             self.confirmed = None;
         }
@@ -342,9 +342,9 @@ impl RaftNode {
 
         let log = &self.raw.raft.raft_log;
         match (message.msg_type, notes) {
-            // Passed on, they would lose their sender. The sender asks the new leader itself.
+            // A follower does not forward these, which would lose their sender. The sender retries at the leader.
             (MessageType::MsgPropose | MessageType::MsgReadIndex, _) if !self.leads() => {}
-            // A candidate answers nobody until its vote is fsynced, which could cost the leader its quorum.
+            // With a hanging disk, do not campaign: a candidate is silent until its fsync, which could cost the quorum.
             (MessageType::MsgTimeoutNow, _) if self.has_write_older_than(1) => {}
             (_, MessageNotes::Proposal { echo }) => self.take_proposal(message, echo),
             (_, MessageNotes::ReadQuestion { asked_in }) => self.take_read(message, asked_in),
@@ -393,7 +393,7 @@ impl RaftNode {
         }
     }
 
-    /// The notes for a message that leaves now.
+    /// The notes to add to an outgoing message.
     fn notes_for(&self, message: &Message) -> MessageNotes {
         let raft = &self.raw.raft;
         let sent_at = Some(LeaderTick { term: message.term, tick: self.ticks as u64 });
@@ -419,7 +419,7 @@ impl RaftNode {
         }
     }
 
-    /// Does everything that raft asks for.
+    /// Persists, sends and applies everything that raft has ready.
     pub(crate) fn advance(&mut self, around: &mut impl Surroundings) -> Result<(), Departure> {
         if self.is_silent {
             return Ok(());
@@ -432,7 +432,7 @@ impl RaftNode {
     }
 
     fn hand_over(&mut self, to: Option<MemberId>) {
-        // A leader whose disk hangs cannot vote, so the others must be a quorum.
+        // A leader whose disk hangs cannot vote, so it hands over only if the others form a quorum.
         if self.has_write_older_than(1) && !self.view.table.majority(|id| id != self.settings.id && self.is_alive(id)) {
             return;
         }
@@ -442,7 +442,7 @@ impl RaftNode {
         }
     }
 
-    /// The voter with the longest log. One that is willing to lead goes first, if its log reaches `needed`.
+    /// The live voter with the longest log. A voter that is not reluctant is preferred if its log reaches `needed`.
     fn best_successor(&self, needed: u64) -> Option<MemberId> {
         let is_preferred = |id| !self.reluctant.contains(id) && self.matched(id) >= needed;
         let others = self.view.table.voters().filter(|id| *id != self.settings.id && self.is_alive(*id));

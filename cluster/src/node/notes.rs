@@ -1,6 +1,6 @@
 //! The *notes* of a message: facts that travel in fields which raft does not read for that kind of message.
 //!
-//! A release that does not know a note sends zeros there, and ignores what it gets. So zero means "not told".
+//! A release that does not know a note sends zero in its field, and ignores the field. So zero means "unknown".
 //!
 //! | message | `reject_hint` | `log_term` | `index` | `commit_term` | `reject` |
 //! |---|---|---|---|---|---|
@@ -14,7 +14,7 @@
 use raft::prelude::{Message, MessageType};
 use storage::MemberId;
 
-/// A moment in the life of a leader, which needs no clock.
+/// A leader's term and tick count, which serve as a timestamp that needs no clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LeaderTick {
     pub(super) term: u64,
@@ -35,7 +35,7 @@ pub(super) struct FollowerReport {
     pub(super) is_synced: bool,
     /// Its proposals do not come back.
     pub(super) has_lost_proposals: bool,
-    /// It reaches no quorum without its leader. Release 0.8.0 does not tell this.
+    /// It can reach no quorum without its leader. Release 0.8.0 never sets this.
     pub(super) needs_leader: bool,
 }
 
@@ -70,11 +70,11 @@ pub(super) enum MessageNotes {
         pin: Option<PinNote>,
     },
     Proposal {
-        /// The last moment of the leader that the proposer had heard of.
+        /// The latest tick of the leader that the proposer has received.
         echo: Option<LeaderTick>,
     },
     ReadQuestion {
-        /// The term of the asker, after the read has begun.
+        /// The asker's term, read after the client's read began.
         asked_in: Option<u64>,
     },
     PreVoteAnswer {

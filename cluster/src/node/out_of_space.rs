@@ -1,6 +1,6 @@
 //! A member whose log is out of space: it falls silent, and restarts raft from its files when there is space again.
 //!
-//! To raft this is a crash and a start, which it allows at any moment. The thread never waits for the volume.
+//! To Raft, this looks like a crash and a restart, which it allows at any time. The thread never waits for the volume.
 
 use std::sync::Arc;
 
@@ -11,11 +11,11 @@ use super::{Departure, RaftAdapter, RaftNode, Surroundings, TICKS_PER_HEARTBEAT,
 use crate::message::PeerMessage;
 
 impl RaftNode {
-    /// Gives the leadership to another voter, and shows no leader.
+    /// Stops taking part in Raft. A leader first tells another voter to campaign. The view then shows no leader.
     pub(super) fn fall_silent(&mut self, around: &mut impl Surroundings) {
         self.is_silent = true;
         warn!("no space for the log: this member takes no part in the cluster until its volume has room");
-        // The successor gets no further entry.
+        // This leader sends no further entry, so it prefers a successor that already has the whole log.
         if let Some(successor) = self.best_successor(self.raw.raft.raft_log.last_index()).filter(|_| self.leads()) {
             let order =
                 Message { msg_type: MessageType::MsgTimeoutNow, term: self.raw.raft.term, ..Message::default() };

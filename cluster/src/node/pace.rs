@@ -1,9 +1,9 @@
-//! Hands the leadership on if the followers' disks are much faster than the leader's.
+//! Transfers the leadership if the followers' disks are much faster than the leader's.
 //!
-//! Followers commit without the leader's disk, but the leader's own clients wait for it. The leader
-//! times each entry twice: until its own fsync, and until a quorum without it has confirmed. On equal disks the first
-//! takes at most twice as long, because an entry may find a write running. One fast follower is not enough: its
-//! election would need the vote of a slow disk, which may come too late again and again.
+//! Followers commit without the leader's disk, but the leader's own clients wait for it. The leader times each entry
+//! twice: until its own fsync, and until a quorum of followers has confirmed it. On equal disks the first time is at
+//! most twice the second, because an entry may wait for a running write. One fast follower is not enough: its election
+//! would need the vote of a member with a slow disk, which may come too late every time.
 //!
 //! The leader hands over after one wait of 1.5 election timeouts for its disk, or after several seconds of waits above one
 //! heartbeat.
@@ -14,18 +14,20 @@ use tracing::warn;
 
 use super::{RaftNode, TICKS_PER_HEARTBEAT};
 
-/// The leader is slow while an entry waits for its disk longer than a heartbeat, and so many times as long as for the others.
+/// The leader is slow while an entry waits for its fsync longer than a heartbeat, and this many times as long as for
+/// the followers.
 const SLOWER_FACTOR: usize = 4;
 /// The leader's count of slow ticks halves after this many election timeouts. It hands over when the count reaches this
 /// span, which happens if it is slow for over half of the time.
 const SPAN_ELECTIONS: usize = 5;
-/// A member that leads again so soon after it has handed over stays, until it stalls: the leadership has gone in a circle.
+/// A member that leads again within this many election timeouts of its transfer keeps the leadership until it stalls.
+/// Otherwise the leadership could go round in circles.
 const CIRCLE_ELECTIONS: usize = 60;
 
-/// The waits of one leader, in ticks.
+/// How long this leader's entries wait for the disks, in ticks.
 #[derive(Default)]
 pub(super) struct Pace {
-    /// One for each tick that found the log longer, until the leader has fsynced it.
+    /// One record for each tick at which the log had grown. It stays until the leader has fsynced that entry.
     waits: VecDeque<SyncWait>,
     slow_ticks: usize,
     /// The term and the tick of the last hand-over.
@@ -39,7 +41,7 @@ struct SyncWait {
 }
 
 impl RaftNode {
-    /// Call this on each tick.
+    /// Times the waiting entries, and transfers the leadership if this disk is too slow. Call this on each tick.
     pub(super) fn compare_disks(&mut self) {
         let table = &self.view.table;
         let has = |id, index| id != self.settings.id && self.matched(id) >= index;

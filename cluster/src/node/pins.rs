@@ -1,4 +1,4 @@
-//! Pins the log for members that fetch a snapshot, until the ordinary tail of the log covers them again.
+//! Pins the log for *fetchers*, the members that fetch a snapshot, until the log's ordinary tail covers them again.
 //!
 //! Any member may send the snapshot, and any voter may lead when the fetcher returns, so all members must keep the log.
 //! The sender announces its pins in its answers to heartbeats, and the leader announces all pins in its heartbeats. A
@@ -41,9 +41,9 @@ pub(super) struct LogPins {
 struct LogPin {
     /// The entries after this one stay.
     index: u64,
-    /// The transfers from this member that are running.
+    /// The number of running transfers from this member to the fetcher.
     transfers: usize,
-    /// Until when this member waits for the fetcher to start.
+    /// The tick until which this member waits for the fetcher to start.
     awaited_until: usize,
     named_until: usize,
     /// The ticks for which the fetcher has followed this leader.
@@ -62,8 +62,8 @@ impl LogPins {
         self.by_fetcher.values().map(|pin| pin.index).fold(upto, u64::min)
     }
 
-    /// The pin to announce in a heartbeat or its answer. A follower announces only its own pins, or they would never
-    /// expire. A message has fields for one pin, so the pins take turns by heartbeat.
+    /// The pin to announce in a heartbeat or its answer. A follower announces only the pins of its own transfers,
+    /// because echoed pins would never expire. A message holds one pin, so each heartbeat announces the next.
     pub(super) fn name_one(&self, leads: bool, ticks: usize) -> Option<PinNote> {
         let turn = ticks / TICKS_PER_HEARTBEAT as usize;
         let named = || self.by_fetcher.iter().filter(|(_, pin)| leads || pin.is_own(self.now));
@@ -100,7 +100,7 @@ impl RaftNode {
         }
     }
 
-    /// A leader advances each pin along with its fetcher, and keeps it while the fetcher is outside the tail.
+    /// Expires pins. A leader also advances each pin with its fetcher, and renews it until the fetcher is in the tail.
     pub(super) fn tick_pins(&mut self) {
         let election_ticks = self.settings.election_ticks;
         let mut pins = std::mem::take(&mut self.pins);

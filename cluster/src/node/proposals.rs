@@ -1,4 +1,4 @@
-//! Keeps proposals out of the log that come too late, or for a second time.
+//! Keeps late and duplicate proposals out of the log.
 //!
 //! A proposal can wait in a socket's buffer for as long as a partition lasts. Its caller is gone by then, and newer
 //! writes may have been acknowledged. So a proposal echoes the leader's last tick, by which the leader knows its age.
@@ -12,9 +12,9 @@ use storage::MemberId;
 use super::RaftNode;
 use super::notes::LeaderTick;
 
-/// The election timeouts that a small proposal may be on its way.
+/// The most election timeouts that a small proposal may take to reach the leader.
 const AGE_ELECTIONS_MAX: usize = 3;
-/// What the slowest link is expected to transmit in an election timeout: 2 Mbit/s by default.
+/// The bytes that the slowest link is expected to transmit in an election timeout: 2 Mbit/s by default.
 const BYTES_PER_ELECTION: usize = 256 << 10;
 /// After so many election timeouts a proposal of any size counts as lost.
 const LOST_ELECTIONS: usize = 8;
@@ -23,8 +23,8 @@ const LOST_ELECTIONS: usize = 8;
 #[derive(Default)]
 pub(super) struct Proposals {
     heard: LeaderTick,
-    /// The last frame of each proposer that this member has appended as the leader, or its own that it has sent.
-    /// Earlier frames must pass again: one that came out of order has had no effect.
+    /// On a leader, the last appended frame of each proposer; on a follower, the last frame that it has sent. Repeats
+    /// of earlier frames are not dropped, because a frame that arrived out of order has had no effect.
     last: BTreeMap<MemberId, PassedFrame>,
 }
 
@@ -40,7 +40,7 @@ impl Proposals {
         self.heard = self.heard.max(sent_at.unwrap_or_default());
     }
 
-    /// The echo for a proposal, unless the leader of `term` has told no tick.
+    /// The leader's tick to echo in a proposal; `None` if the leader of `term` has sent no tick.
     pub(super) fn echo(&self, term: u64) -> Option<LeaderTick> {
         (self.heard.term == term).then_some(self.heard)
     }
@@ -49,7 +49,7 @@ impl Proposals {
         self.last.retain(|_, passed| ticks < passed.until);
     }
 
-    /// Lets the next duplicate pass.
+    /// Forgets a proposer's last frame, so that its next repeat is not dropped.
     pub(super) fn forget(&mut self, proposer: MemberId) {
         self.last.remove(&proposer);
     }
@@ -64,7 +64,7 @@ impl RaftNode {
         if is_duplicate || self.raw.propose(proposer.0, frame.clone()).is_err() {
             return;
         }
-        // A leader's entry stays for its whole term. A follower's message may be lost, so it waits no longer than it must.
+        // A leader's entry cannot get lost in its term. A follower's message can, so it allows a repeat sooner.
         let lost_ticks = LOST_ELECTIONS * self.settings.election_ticks;
         let ticks = if self.leads() { lost_ticks } else { self.travel_ticks(frame.len()).min(lost_ticks) };
         if ticks > 0 {
@@ -74,7 +74,7 @@ impl RaftNode {
         }
     }
 
-    /// Takes the proposal of another member.
+    /// Appends the proposal of another member, unless it is too old.
     pub(super) fn take_proposal(&mut self, mut message: Message, echo: Option<LeaderTick>) {
         let Some(frame) = message.entries.pop().map(|entry| entry.data) else { return };
         let age_max = AGE_ELECTIONS_MAX * self.settings.election_ticks + self.travel_ticks(frame.len());
@@ -86,7 +86,7 @@ impl RaftNode {
         }
     }
 
-    /// The time that so many bytes take on the slowest link.
+    /// The ticks that `bytes` take on the slowest link.
     pub(super) fn travel_ticks(&self, bytes: usize) -> usize {
         bytes.saturating_mul(self.settings.election_ticks) / BYTES_PER_ELECTION
     }

@@ -1,7 +1,7 @@
 //! Executes raft's `Ready`: persist, send, apply.
 //!
-//! Two things go ahead of the disk: a leader's messages, and the release of entries that are committed and fsynced
-//! already.
+//! Two things need not wait for the fsync: a leader's messages, and giving the committer entries that are already
+//! committed and fsynced.
 
 use std::sync::Arc;
 
@@ -20,13 +20,13 @@ use crate::table::MemberTable;
 /// How a `Ready` reaches the disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SyncMode {
-    /// It only extends the log, so the log's writer fsyncs it; see `syncs.rs`.
+    /// The `Ready` only extends the log, so the log's writer thread fsyncs it; see `syncs.rs`.
     Beside,
-    /// This thread fsyncs it.
+    /// The node's own thread fsyncs the `Ready`.
     Here,
-    /// One of two voters is being removed, and ends as soon as it learns that. The survivor must have the removal on
-    /// its disk first, because it could not win an election alone to find out. So only the survivor leads, and nothing
-    /// is sent or released before its fsync.
+    /// One of two voters is being removed, and stops as soon as it learns that. The survivor must have the committed
+    /// removal on its disk first: under the old table, it could not win an election alone. So only the survivor
+    /// campaigns, and nothing is sent or given to the committer before the fsync.
     Strict { survivor: MemberId },
 }
 
@@ -81,17 +81,17 @@ impl RaftNode {
             self.raw.retain_messages(|message| message.msg_type != MessageType::MsgRequestPreVote);
         }
 
-        // Each notice of a commit makes raft repeat its confirmation. If the first was lost, a heartbeat follows.
+        // Drop the confirmations that raft repeats at each commit. If the first was lost, a heartbeat allows a repeat.
         self.raw.retain_messages(|message| {
             let term_and_index = (message.term, message.index);
             !is_confirmation(message) || self.confirmed.replace(term_and_index) != Some(term_and_index)
         });
     }
 
-    /// Does what needs no fsync. Returns the members that were not reached.
+    /// Does the part of a `Ready` that needs no fsync. Returns the members that were not reached.
     fn go_ahead(&mut self, ready: &mut Ready, mode: SyncMode, around: &mut impl Surroundings) -> Vec<u64> {
         let is_strict = matches!(mode, SyncMode::Strict { .. });
-        // An only voter elects itself at once, so its term may not be durable.
+        // A sole voter elects itself at once, so a leader's term may not be durable yet.
         let may_send = !is_strict && self.raw.raft.term == self.store.hard().term;
         let unreached = if may_send { self.send(ready.take_messages(), around) } else { Vec::new() };
 
@@ -126,14 +126,14 @@ impl RaftNode {
             self.store.append(entries.collect(), hard)?;
         }
 
-        // Before this, a snapshot transfer could tell the other voter of its removal.
+        // Release only after the fsync: a snapshot with these entries would tell the other voter of its removal.
         if is_strict {
             self.release(ready.committed_entries(), around);
         }
         Ok(messages)
     }
 
-    /// No vote and no confirmation leaves before its fsync. Those of an earlier term bind nobody any more.
+    /// Asserts that a vote or a confirmation is fsynced before it is sent. Messages of an earlier term are exempt.
     fn assert_durable(&self, message: &Message) {
         let vote = match message.msg_type {
             MessageType::MsgRequestVote => Some(self.settings.id.0),
@@ -203,19 +203,19 @@ impl RaftNode {
 
     fn apply_entry(&mut self, entry: &LogEntry) -> Result<(), Departure> {
         if let Some(table) = entry.table()? {
-            // With the commit on the disk, no start goes back to the voters before.
+            // Fsync the commit index first, so that a restart cannot return to the previous voters.
             self.store.append(Vec::new(), self.store.hard())?;
             check_table(&table, self.settings.id)?;
             self.view.table.conf_changes_to(&table).iter().try_for_each(|step| self.raw.apply_conf_change(step))?;
             self.view.table = Arc::new(table);
         } else if entry.content.is_empty() {
-            // A new leader answers reads from here on.
+            // An empty entry opens a term. From here on the new leader answers reads.
             self.reads.ask_again();
         }
         if let Some(reply) = self.changes.remove(&(entry.index, entry.term)) {
             drop(reply.send(Ok(MemberTable::clone(&self.view.table))));
         }
-        // Another leader has replaced the others.
+        // Drop the pending changes whose entries another leader has replaced.
         self.changes.retain(|(index, term), _| *index > entry.index && *term >= entry.term);
         Ok(())
     }

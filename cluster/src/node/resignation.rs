@@ -4,23 +4,23 @@
 //! each answer to a heartbeat tells whether the follower is waiting for its disk, and whether its proposals get lost. The
 //! leader resigns in two cases:
 //!
-//! - A quorum could confirm its entries at once, and does not. A quorum that waits for disks is no reason: every other
-//!   leader would need those disks too.
-//! - The proposals of a quorum get lost, although the leader commits whatever it has.
+//! - A quorum could confirm the leader's entries at once, and does not. A quorum that waits for its disks does not
+//!   count, because every other leader would need those disks too.
+//! - The proposals of a quorum get lost, although the leader commits all entries that it has.
 //!
-//! A transfer would fail, because no successor can catch up. So the leader becomes a follower, and the others elect a new
-//! one. Its log is the longest, so it *abstains* meanwhile: it neither asks for votes nor refuses them. The abstention has
-//! an end, because the others may be no quorum.
+//! A leadership transfer would fail, because no successor can catch up. So the leader becomes a follower, and the
+//! others elect a new one. Its log is the longest, so it *abstains* meanwhile: it neither asks for votes nor refuses
+//! them. The abstention is limited in time, because the others may not form a quorum.
 //!
 //! With the default election timeout, the first case takes 5 s, and the second 6.5 s. Large entries get 1 s more per
 //! 256 KiB and follower.
 //!
-//! A resignation in vain costs the reads: the next leader serves none until it has committed an entry. The leader cannot
-//! tell whether a silent member is down, or only cut off from it. So each follower also tells whether it reaches a quorum
-//! without the leader, and the leader stays unless one does. If a resignation does not help all the same, the member
+//! A useless resignation stops reads: the next leader serves none until it has committed an entry. The leader cannot
+//! tell whether a silent member is down, or only cut off from it. So each follower also reports whether it reaches a
+//! quorum without the leader, and the leader stays unless one does. If a resignation still does not help, the member
 //! waits twice as long before its next one.
 //!
-//! Followers of 0.8.0 count as reaching all members.
+//! A follower of release 0.8.0 does not report that, and is assumed to reach all members.
 
 use std::collections::BTreeMap;
 
@@ -41,12 +41,12 @@ const RELUCTANT_ELECTIONS: usize = 60;
 /// entries pass a very slow link.
 const DOUBLINGS_MAX: u32 = 5;
 
-/// The evidence against a leader in its term.
+/// The signs, collected in the leader's current term, that its link blocks writes.
 #[derive(Default)]
 pub(super) struct LeaderTrouble {
-    /// From each follower's last answer to a heartbeat.
+    /// The report in each follower's last answer to a heartbeat.
     reports: BTreeMap<MemberId, FollowerReport>,
-    /// An entry of this term that is not committed yet.
+    /// The index of the entry whose commit the leader is timing.
     awaited: u64,
     /// The sum of the voters' confirmed indexes, each counted up to `awaited`.
     progress: u64,
@@ -63,7 +63,7 @@ pub(super) struct Resignation {
     abstains_until: usize,
     reluctant_until: usize,
     committed: u64,
-    /// The resignations since the last one that has helped.
+    /// The number of resignations since the last one that has helped.
     count: u32,
 }
 
@@ -81,7 +81,7 @@ impl RaftNode {
         }
     }
 
-    /// Call this on each tick.
+    /// Resigns if the network has blocked writes for too long. Call this on each tick.
     pub(super) fn resign_if_blocked(&mut self) {
         if self.raw.raft.leader_id != raft::INVALID_ID {
             self.resignation.abstains_until = 0;
@@ -94,8 +94,8 @@ impl RaftNode {
             return;
         }
 
-        // A leader that cannot commit still serves reads and renewals. A member that returns may have a good link to it,
-        // so the wait begins anew then.
+        // A leader that cannot commit still serves reads and renewals, so it stays if nobody can replace it. The timers
+        // restart, because a member that returns may have a good link to this leader.
         if !self.can_be_replaced() {
             self.trouble.undelivered_ticks = 0;
             self.trouble.complaint_ticks = 0;
@@ -105,7 +105,7 @@ impl RaftNode {
         self.time_delivery();
         self.time_complaints();
 
-        // A commit that waits for one election timeout ends the complaints, so they must last longer.
+        // Complaints stop counting once a commit has waited one election timeout, so this limit must be longer.
         let complaint_ticks_max = self.settings.election_ticks * 3 / 2;
         if self.is_delivery_overdue() {
             self.resign("its entries do not reach a quorum");
@@ -114,12 +114,12 @@ impl RaftNode {
         }
     }
 
-    /// True from a resignation until there is a leader, or the others have had their time.
+    /// True from a resignation until there is a new leader or the abstention has run out.
     pub(super) fn abstains(&self) -> bool {
         self.ticks < self.resignation.abstains_until
     }
 
-    /// True while its link may still be the one that made it resign.
+    /// True for a while after a resignation, because this member's link may still be bad.
     pub(super) fn has_resigned_lately(&self) -> bool {
         self.ticks < self.resignation.reluctant_until
     }
@@ -138,8 +138,8 @@ impl RaftNode {
         table.majority(is_other) && table.voters().any(could_lead)
     }
 
-    /// True if entries were committed since, and this member has been out of trouble for a while. Where all links are bad,
-    /// each new leader commits its first entry, and the leadership soon returns.
+    /// True if entries were committed since the last resignation, and this member has had no trouble for a while. A
+    /// commit alone proves nothing: if all links are bad, each new leader still commits its first entry.
     fn has_resignation_helped(&self) -> bool {
         let is_in_trouble = self.trouble.undelivered_ticks > 0 || self.trouble.complaint_ticks > 0;
         self.raw.raft.raft_log.committed > self.resignation.committed && !self.has_resigned_lately() && !is_in_trouble
@@ -168,7 +168,8 @@ impl RaftNode {
         }
     }
 
-    /// Proposals also come back late if they wait behind a large entry, but then the commit waits too.
+    /// Counts the ticks in which a quorum reports lost proposals. It restarts the count if the commit waits too,
+    /// because the proposals may then only be queued behind a large entry.
     fn time_complaints(&mut self) {
         let has_quorum = self.view.table.majority(|id| self.live_report(id).has_lost_proposals);
         let counts = has_quorum && !self.has_commit_waited(1);
@@ -181,7 +182,7 @@ impl RaftNode {
         let Some(extra_ticks) = self.trouble.undelivered_ticks.checked_sub(ticks_min) else {
             return false;
         };
-        // The size may have to be read from the disk, so not on each tick.
+        // Do not compute the size on each tick, because that may read the disk.
         if !extra_ticks.is_multiple_of(election.div_ceil(4)) {
             return false;
         }
@@ -189,7 +190,7 @@ impl RaftNode {
         extra_ticks >= self.travel_ticks(self.bytes_on_their_way()) << self.doublings()
     }
 
-    /// The size of the next append to each live follower that lacks the awaited entry. They share the leader's link.
+    /// The total size of the next appends to the live followers that lack the awaited entry, which share one link.
     fn bytes_on_their_way(&self) -> usize {
         let log = &self.raw.raft.raft_log;
         let lacking = self.view.table.members.keys().copied().filter(|id| self.waits_for_no_disk(*id));
@@ -218,7 +219,7 @@ impl RaftNode {
         self.live_report(id).is_synced && !self.next_old_entry(id).is_some_and(|next| self.store.is_ordered(next))
     }
 
-    /// Tells nothing for a silent member, and for the leader itself.
+    /// A follower's last report. It is all false for a silent member, and for the leader itself.
     fn live_report(&self, id: MemberId) -> FollowerReport {
         if self.is_alive(id) { self.trouble.reports.get(&id).copied().unwrap_or_default() } else { Default::default() }
     }

@@ -10,7 +10,7 @@ use raft::prelude::Message;
 use super::RaftNode;
 
 impl RaftNode {
-    /// Takes the question of another member, as its leader.
+    /// Handles a follower's request for the read index, on the leader.
     pub(super) fn take_read(&mut self, mut question: Message, asked_in: Option<u64>) {
         if self.is_quorum_with(&question, asked_in) {
             return self.answer_read(question);
@@ -30,7 +30,7 @@ impl RaftNode {
 
     pub(crate) fn answer_read(&mut self, mut question: Message) {
         assert!(self.leads(), "only a leader answers reads");
-        // Every answer loses its tag when it leaves.
+        // `send` strips a tag from every answer, so this answer needs one too.
         question.entries.iter_mut().for_each(|name| self.reads.tag(&mut name.data));
         self.raw.answer_read(question);
     }

@@ -1,6 +1,6 @@
-//! Lets raft go on while the log's writer fsyncs.
+//! Lets Raft go on while the log's writer thread fsyncs.
 //!
-//! A thread of its own fsyncs entries that extend the log in the stored term. Only their confirmations wait for that
+//! The writer thread fsyncs entries that extend the log in the stored term. Only their confirmations wait for that
 //! fsync. Until then, raft does not count them as stored on this member, and the committer does not get them.
 //!
 //! A new term, a vote, a replaced entry or a table of members is different. The node itself fsyncs the queue and then
@@ -13,17 +13,17 @@ use storage::Error;
 
 use super::{RaftNode, Surroundings};
 
-/// A follower sends nothing while a write has run for so many election timeouts, and a quorum has gone on without it.
-/// The leader then treats it as down, and sends no more entries for its queue.
+/// A follower stops sending once a write has run for this many election timeouts and a quorum has gone on without it.
+/// The leader then treats it as down, and sends no more entries that would pile up in its queue.
 const STALL_ELECTIONS: usize = 5;
 
-/// What waits for the disk.
+/// The `Ready`s and confirmations that wait for an fsync.
 #[derive(Default)]
 pub(super) struct Unsynced {
-    /// The number of the newest `Ready` for each end of the log that raft does not know to be fsynced.
+    /// Maps a log index to the number of the newest `Ready` that is durable once that index is fsynced.
     readies: BTreeMap<u64, u64>,
     confirmations: Vec<Message>,
-    /// The tick of the last order.
+    /// The tick at which the writer was given its last write.
     ordered_at: usize,
 }
 
@@ -44,7 +44,7 @@ impl RaftNode {
     }
 
     /// Takes the confirmations out of these messages, and defers them until their entries are fsynced. They keep their
-    /// order, because a leader takes a confirmation that overtakes another as a sign of lost entries.
+    /// order, because a leader reads confirmations out of order as a sign of lost entries.
     pub(super) fn defer_confirmations(&mut self, messages: &mut Vec<Message>) {
         self.unsynced.confirmations.extend(messages.extract_if(.., |message| is_confirmation(message)));
         // While a disk hangs, each heartbeat brings the same confirmation again.
@@ -56,7 +56,7 @@ impl RaftNode {
         self.unsynced.readies.insert(self.store.last_queued(), ready);
     }
 
-    /// True if the log's writer has been at one write for more than so many election timeouts.
+    /// True if the writer's current write has run for more than `elections` election timeouts.
     pub(super) fn has_write_older_than(&self, elections: usize) -> bool {
         self.ticks - self.unsynced.ordered_at > elections * self.settings.election_ticks && self.store.has_order()
     }
@@ -67,7 +67,7 @@ impl RaftNode {
             && self.raw.raft.raft_log.committed > self.store.last_synced()
     }
 
-    /// Keeps the writer busy, and tells raft and the leader what is fsynced by now.
+    /// Gives the writer its next write, and tells raft and the leader which entries are fsynced by now.
     pub(super) fn follow_disk(&mut self, around: &mut impl Surroundings) -> Result<(), Error> {
         if self.store.was_refused() {
             self.store.sync_queued()?;

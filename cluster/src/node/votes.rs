@@ -1,10 +1,10 @@
 //! Lets a candidate hear every voter that it can reach, and give way to one with a better log.
 //!
 //! Raft elects with the first quorum that answers. That loses writes if a disk was rolled back: `a` and `b` acknowledge
-//! a write while `c` lags, `a` is rolled back, and `a` and `c` elect each other before the refusal of `b` arrives. So
-//! the answers to a pre-vote wait until all are there, or until a deadline. `b` then wins its own campaign.
+//! a write while `c` lags, `a` is rolled back, and `a` and `c` elect a leader before the refusal of `b` arrives. So a
+//! candidate waits for all answers to its pre-vote, or for a deadline. `b` then wins its own campaign.
 //!
-//! Members that have just lost their leader do not wait: they have followed it a moment ago.
+//! The candidate does not wait if it and the voters that answer have all just lost their leader.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use raft::prelude::Message;
 
 use super::RaftNode;
 
-/// The campaigns in a row that a candidate gives up for a longer log. That voter may be unable to win. For a log with
-/// a commit that the candidate lacks there is no limit: no healthy cluster would elect the candidate.
+/// The most campaigns in a row that a candidate gives up for a voter with a longer log, which may be unable to win.
+/// There is no limit if that voter has committed an entry that the candidate lacks: no healthy cluster would elect it.
 const YIELDS_MAX: usize = 3;
-/// The election timeouts without a leader in which a reluctant member asks for no votes. Every other voter campaigns meanwhile.
+/// For this many election timeouts without a leader, a reluctant member lets the other voters campaign first.
 const RELUCTANT_ELECTIONS: usize = 2;
 
 /// One voter's answer to a pre-vote.
@@ -31,16 +31,17 @@ pub(super) struct PreVotes {
     answers: BTreeMap<u64, PreVoteAnswer>,
     /// The tick at which the silent voters count as down.
     deadline: usize,
-    /// The last tick with a leader.
+    /// The last tick at which this member knew a leader.
     led_at: Option<usize>,
-    /// The campaigns that were given up since then.
+    /// The campaigns that this member has given up since it last knew a leader.
     yields: usize,
     /// The last tick at which a candidate had a worse log than this member.
     refused_at: Option<usize>,
 }
 
 impl RaftNode {
-    /// Raft ignores a candidate while it has a leader. One with a worse log is refused all the same.
+    /// Handles a pre-vote request. A candidate with a worse log gets a refusal even while this member has a leader,
+    /// although raft would not answer then.
     pub(super) fn take_candidate(&mut self, request: Message) {
         if self.raw.raft.raft_log.is_up_to_date(request.index, request.log_term) {
             self.raw.step(request);
@@ -62,9 +63,9 @@ impl RaftNode {
         self.pre_votes.led_at.is_some_and(|at| self.ticks - at <= self.settings.election_ticks)
     }
 
-    /// True while a reluctant member asks for no votes. It does not wait for a candidate that it has had to refuse.
+    /// True while a reluctant member asks for no votes. The wait ends early if it has had to refuse a candidate.
     ///
-    /// A longer election timeout would not do: a member also withholds its vote until that has passed.
+    /// A longer election timeout would not work, because a member also withholds its vote until its timeout has passed.
     pub(super) fn lets_others_campaign(&self) -> bool {
         let is_recent = |tick: usize| self.ticks - tick <= RELUCTANT_ELECTIONS * self.settings.election_ticks;
 
@@ -74,7 +75,7 @@ impl RaftNode {
             && !self.pre_votes.refused_at.is_some_and(is_recent)
     }
 
-    /// Gives raft the answers, once they are complete or overdue. Call this on each tick too.
+    /// Passes the answers to a pre-vote on to raft, once they are complete or overdue. Call this on each tick too.
     pub(super) fn count_pre_votes(&mut self) {
         let is_failover =
             self.has_just_had_leader() && self.pre_votes.answers.values().all(|answer| answer.has_just_had_leader);

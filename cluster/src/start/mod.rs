@@ -53,12 +53,12 @@ impl MemberFlags {
     }
 }
 
-/// What a start knows beside directory and flags.
+/// What a start knows apart from the directory and the flags.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StartFacts {
     /// The step that has just run.
     pub last: Option<StartStep>,
-    /// `MemberAdd` turns a single node into a member.
+    /// True if `MemberAdd` is turning this single node into a member.
     pub grows: bool,
     /// Why the process has restarted, if it has.
     pub defect: Option<Defect>,
@@ -68,7 +68,7 @@ pub struct StartFacts {
     pub has_former_store: bool,
     /// From `Replace` or `FindMemberEntry`: a table of members has an entry for this directory.
     pub has_member_entry: bool,
-    /// From `CheckForce`: no earlier start has spent `--force-new-cluster`.
+    /// From `CheckForce`: no earlier start has already applied `--force-new-cluster`.
     pub may_force: bool,
     /// From `OpenWal`.
     pub log: Option<LogState>,
@@ -81,16 +81,16 @@ pub enum LogState {
     New,
     /// It has the data of a single node.
     Single,
-    /// A member's, whose log continues the database file.
+    /// It is a member's, and its log continues the database file.
     Whole,
-    /// A member's, whose database file is missing or older than the log.
+    /// It is a member's, and its database file is missing or older than the log's first entry.
     Gap,
-    /// A member's, whose database file differs from the quorum's.
+    /// It is a member's, and its database file differs from the quorum's.
     Outvoted,
 }
 
 impl LogState {
-    /// Reads the position of a member's database file. Errors: `Io`, `Corrupt`.
+    /// Classifies a directory. For a member's, it reads the position of the database file. Errors: `Io`, `Corrupt`.
     pub fn of(directory: &MemberDirectory, store: &RaftStore) -> Result<LogState, Error> {
         if !directory.is_member() {
             return Ok(if directory.is_new() { LogState::New } else { LogState::Single });
@@ -107,7 +107,7 @@ impl LogState {
 /// One step of a start. A step that fails ends the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StartStep {
-    /// Complete an interrupted exchange of the folder `member`, or a move into it.
+    /// Complete an interrupted migration that was exchanging the folder `member`, or moving files into it.
     FinishMigration,
     /// Migrate etcd's data in place.
     Adopt,
@@ -125,15 +125,15 @@ pub enum StartStep {
     Nest,
     /// Turn a member's directory into a single node's.
     LeaveCluster,
-    /// The last step of a single node.
+    /// Serve as a single node. This is a last step.
     ServeAlone,
-    /// Wait whether a cluster expects a member at these peer URLs.
+    /// Listen briefly for calls from a cluster that expects a member at these peer URLs.
     AwaitCallers,
     /// Lock the directory, and open Raft's log.
     OpenWal,
     /// A step on the locked directory.
     Prepare(LogStep),
-    /// The last step of a member.
+    /// Serve as a member. This is a last step.
     Serve,
 }
 
@@ -142,9 +142,9 @@ pub enum StartStep {
 pub enum LogStep {
     /// Refuse a database file that lacks a value file.
     CheckValueFiles,
-    /// Check whether an earlier start has spent `--force-new-cluster`.
+    /// Check whether an earlier start has already applied `--force-new-cluster`.
     CheckForce,
-    /// Refuse to force while a quorum answers. Otherwise take an outvoted database file back.
+    /// Refuse `--force-new-cluster` while a quorum answers. Otherwise, cancel a pending resync of the database file.
     CheckQuorumIsLost,
     /// Copy the files of an outvoted member to `diverged/`, and delete its database file.
     KeepOutvoted,
@@ -152,7 +152,7 @@ pub enum LogStep {
     Resync,
     /// Make a cluster of one from a single node.
     Convert,
-    /// Become the member that `--rejoin` has found.
+    /// Take over the member entry that `--rejoin` has found.
     TakeMemberEntry,
     /// Join a running cluster.
     Join,
@@ -166,7 +166,7 @@ pub enum LogStep {
     RearmForce,
 }
 
-/// Why directory and flags allow no start.
+/// Why the directory and the flags do not allow a start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StartRefusal {
     /// The directory or its identity cannot be read.
@@ -185,17 +185,17 @@ pub enum StartRefusal {
     NothingExists,
     /// The directory is empty, and `--initial-cluster` names only other members.
     Unlisted,
-    /// The directory is empty, and would begin a store without the peers that `--initial-cluster` names.
+    /// The directory is empty, and the server would create a store without the peers in `--initial-cluster`.
     StrayPeers,
-    /// The directory has no data, but remains of a store, or the bucket has the backup of one.
+    /// The directory has no data, but it has remains of a store, or the bucket has a store's backup.
     BesideFormerStore,
-    /// `--force-new-cluster` is given to a member that lacks its state.
+    /// `--force-new-cluster` is given to a member whose database file is missing or older than its log.
     ForceWithoutState,
     /// The directory has a [`StartBan`](storage::dir::StartBan).
     Banned,
 }
 
-/// The step after `facts.last`. Once the directory is locked, `facts.log` counts instead of `dir`.
+/// Chooses the step after `facts.last`. Once the directory is locked, `facts.log` describes its data, not `dir`.
 ///
 /// # Panics
 /// If the start has had its last step, or if `OpenWal` has not set `facts.log`.
@@ -209,7 +209,7 @@ pub fn next_step(dir: &DirState, flags: &StartFlags, facts: &StartFacts) -> Resu
     Ok(step)
 }
 
-/// `None` if a part of the start has nothing to do, or nothing more.
+/// The decision of one phase of the start; `None` if that phase has no further step.
 type Decision = Result<Option<StartStep>, StartRefusal>;
 
 struct Start<'a> {
@@ -245,7 +245,7 @@ impl Start<'_> {
             return Err(StartRefusal::Banned);
         }
 
-        // A start that its flags refuse moves nothing.
+        // Check the flags before `Nest`, so that a refused start moves no files.
         let step = if self.facts.grows || self.is_member() { self.member()? } else { self.single_node()? };
         Ok(if self.is_ahead(StartStep::Nest) && self.nests() { StartStep::Nest } else { step })
     }
@@ -286,12 +286,12 @@ impl Start<'_> {
             (true, false) => Ok(Some(StartStep::Adopt)),
             (true, true) => Err(StartRefusal::TwoStores),
             (false, true) => Ok(Some(StartStep::WarnOfEtcdFolder)),
-            // The open refuses the directory, and names the flag.
+            // Opening the store will refuse this directory, with a message that names the flag.
             (false, false) => Ok(None),
         }
     }
 
-    /// Each server with such a list would begin a store of its own, empty or from the backup.
+    /// Refuses a new directory with stray peers. Each listed server would create its own store, empty or restored.
     fn member_list(&self) -> Decision {
         let lacks_data = self.dir.is_new() || self.dir.contents == Contents::Filling;
         let joins = self.is_member() && self.flags.must_exist;
@@ -348,7 +348,7 @@ impl Start<'_> {
     fn member(&self) -> Result<StartStep, StartRefusal> {
         let member = self.flags.member.ok_or(StartRefusal::InvalidMemberFlags)?;
 
-        // An initial member that lists others asks them instead.
+        // An initial member with other members in `--initial-cluster` asks them, instead of waiting for their calls.
         let bootstraps_alone = self.dir.is_new() && !self.flags.must_exist && !member.rejoins && !member.lists_several;
         let awaits_callers = bootstraps_alone && self.is_ahead(StartStep::AwaitCallers);
         Ok(if awaits_callers { StartStep::AwaitCallers } else { StartStep::OpenWal })

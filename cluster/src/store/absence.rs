@@ -1,17 +1,17 @@
-//! The log beyond the tail, which a leader keeps only while a member lacks it.
+//! The entries older than the log's tail, which a leader keeps only while a member lacks them.
 
 use super::RaftStore;
 
 impl RaftStore {
-    /// Lets this member, while it leads, keep so many bytes of log for a member that is away or slow. It is zero at first.
+    /// Sets the bytes of log that this member, while it leads, keeps for an absent or slow member. The default is zero.
     pub fn keep_for_absent(&self, bytes: u64) {
         self.index().absence_bytes = bytes;
     }
 
-    /// The last entry that may go, given the last entry that each other member has confirmed.
+    /// The last entry that may be trimmed, given the last entry that each other member has confirmed.
     pub(crate) fn limit_for_absent(&self, confirmed: impl Iterator<Item = u64>) -> u64 {
         let index = self.index();
-        // A member that already needs a snapshot gains nothing. Zero is what a new leader knows of a silent member.
+        // Skip members that already need a snapshot. Keep a zero: it means that a new leader has not heard the member.
         let slowest = confirmed.filter(|last| *last == 0 || *last >= index.point.index).min();
         let newest = index.slots.back().map_or(0, |slot| slot.upto);
         let too_old = index.slots.partition_point(|slot| newest - slot.upto >= index.absence_bytes);

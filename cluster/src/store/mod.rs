@@ -1,7 +1,7 @@
 //! A member's copy of the log: the records on the disk, and an index of the entries in memory.
 //!
-//! The index changes only by `LogIndex::learn`, after an fsync and at a start alike. One thread at a time writes:
-//! the log's writer on an order (`queue.rs`), or else the caller.
+//! The index changes only by `LogIndex::learn`, both after an fsync and at a start. One thread writes at a time: the
+//! writer thread when the node has ordered a write (`queue.rs`), or else the caller.
 
 mod absence;
 mod cut;
@@ -31,11 +31,11 @@ use crate::table::MemberTable;
 
 /// The newest entries stay in memory up to this weight. Tests read from the disk all the time.
 const CACHED_BYTES: u64 = if cfg!(test) { 3 * ENTRY_BYTES } else { 16 << 20 };
-/// The weight of an entry beside its content: it may have a physical sector to itself.
+/// An entry's *weight* is its content plus this many bytes, because it may occupy a physical sector by itself.
 const ENTRY_BYTES: u64 = 4096;
-/// The weight of the entries of one frame.
+/// The most weight of entries in one frame. A single heavier entry gets a frame of its own.
 const FRAME_BYTES: u64 = if cfg!(test) { 3 * ENTRY_BYTES } else { 3 << 20 };
-/// A single node tells its clients this term, and a term never falls.
+/// A cluster's first term. A single node reports this term to its clients, and a term must never decrease.
 const FIRST_TERM: u64 = 2;
 
 /// The log of one member; clones share it. Every method that reads or writes may fail with `Io` or `Corrupt`.
@@ -43,7 +43,7 @@ const FIRST_TERM: u64 = 2;
 pub struct RaftStore {
     index: Arc<Mutex<LogIndex>>,
     records: Arc<Mutex<RecordLog>>,
-    /// Never taken while another lock is held.
+    /// The write in progress. This lock is never taken while another one is held.
     write: Arc<Mutex<Write>>,
 }
 
@@ -57,15 +57,15 @@ struct LogIndex {
     /// The position of the frame that contains the point.
     point_frame: Position,
     hard: HardRecord,
-    /// The commit that the disk has. That of `hard` may be higher.
+    /// The commit index on the disk. The one in `hard` may be higher.
     stored_commit: u64,
     /// The ends of the terms up to the point, as far as this process has seen them.
     trimmed_terms: TermEnds,
     slots: VecDeque<EntrySlot>,
     queue: Queue,
-    /// No whole file lies before this frame.
+    /// All whole files before this frame have been freed.
     freed_before: Position,
-    /// The tables among the entries.
+    /// The tables of members among the entries, by index.
     tables: BTreeMap<u64, MemberTable>,
     cached: VecDeque<LogEntry>,
     cached_bytes: u64,
@@ -73,16 +73,16 @@ struct LogIndex {
     /// The last position in the database file.
     flushed: u64,
     disk_bytes: u64,
-    /// The weight of the entries that may stay for members that lack them.
+    /// The most weight of entries that a leader keeps for members that lack them.
     absence_bytes: u64,
-    /// The entries below this position are to leave the disk.
+    /// The entries below this position are to be erased from the disk.
     erased_below: Position,
-    /// The first frame in a file that has never contained those entries. No tail is kept before it.
+    /// The first frame in a file that has never contained the entries to be erased. No tail is kept before it.
     first_clean_frame: Position,
-    /// A read for raft failed. Raft would ask again for ever.
+    /// The error of a failed read for raft. It stops the member, because raft would retry for ever.
     failure: Option<Error>,
     is_out_of_space: bool,
-    /// True if the member was outvoted when the store was opened, and no snapshot has arrived since.
+    /// True if the database file was marked as wrong when the store was opened, and no snapshot has arrived since.
     awaits_state: bool,
 }
 
@@ -92,7 +92,7 @@ struct EntrySlot {
     term: u64,
     /// The position of the frame that contains the entry.
     frame_position: Position,
-    /// Where its content lies in the files. Unknown for an entry from before the start.
+    /// Where the entry's content lies in the files; `None` for an entry that an earlier process wrote.
     content: Option<FramePlace>,
     /// The weight of all entries up to this one.
     upto: u64,
@@ -120,7 +120,7 @@ impl LogIndex {
                 self.hard = HardRecord { commit: hard.commit.max(self.hard.commit), ..hard };
                 self.stored_commit = hard.commit;
             }
-            // It counts from the next `open` on.
+            // Only `open` evaluates this record, so it takes effect at the next start.
             RaftRecord::Outvoted(_) => {}
             RaftRecord::Entry(entry) => {
                 if self.slots.back().is_some_and(|last| last.index >= entry.index) {
@@ -142,7 +142,7 @@ impl LogIndex {
                     self.forget_from(0);
                     self.hard.commit = 0;
                 }
-                // A start reads old points whose entries were in files that are gone.
+                // A start replays old points whose entries were in deleted files. The list of terms must have no gap.
                 if self.slots.front().map_or(point.index, |first| first.index - 1) != self.point.index || !keeps_rest {
                     self.trimmed_terms = TermEnds::default();
                 }
@@ -191,8 +191,8 @@ impl LogIndex {
         Some(LogPoint { index, term: self.term(index)?, table: self.table_at(index).clone() })
     }
 
-    /// Queues a point that makes all frames before `frame_position` needless, if their entries are flushed and none
-    /// lies above `upto`.
+    /// Queues a trim of all frames before `frame_position`, provided that their entries are flushed and none lies above
+    /// `upto`.
     fn forget_before(&mut self, frame_position: Position, upto: u64) {
         let entries = self.slots.partition_point(|slot| slot.frame_position < frame_position) as u64;
         let last = self.point.index + entries;
@@ -213,7 +213,7 @@ impl LogIndex {
 }
 
 impl RaftStore {
-    /// Reads all records.
+    /// Opens the log, and builds the index from all its records.
     pub fn open(log: LocalWal) -> Result<RaftStore, Error> {
         let mut next = log.first();
         let mut records = RecordLog::new(log);
@@ -238,9 +238,9 @@ impl RaftStore {
         })
     }
 
-    /// Bootstraps a cluster: begins its log behind the frames that its members have already.
+    /// Bootstraps a cluster: its log begins after `index`, the last frame that its members already have.
     pub fn found(&self, Position(index): Position, table: MemberTable) -> Result<(), Error> {
-        // Each process of a single node that raised its generation wrote a frame.
+        // `starts` must not be below a single node's generation. Each rise of that wrote a frame, so `index` is safe.
         let hard = HardRecord { term: FIRST_TERM, vote: 0, commit: index, starts: index };
         self.write_when_space(vec![RaftRecord::Point(LogPoint { index, term: index.min(1), table }, false)], hard)
     }
@@ -256,15 +256,15 @@ impl RaftStore {
         self.records().log.id()
     }
 
-    /// The last entry that is committed by this log or by a database file at `flushed`.
+    /// The last entry known to be committed, from the commit index or from a database file at `flushed`.
     pub(crate) fn last_committed(&self, flushed: Position) -> LogPoint {
         let log = self.index();
         log.point_at(flushed.0.max(log.hard.commit).clamp(log.point.index, log.last())).expect("the log has no gap")
     }
 
-    /// True if a snapshot at `point` is of use: it is not behind this log's commit. Without a usable database file at
-    /// `flushed`, an older snapshot is of use too, if the log continues it. That log may be the only one that knows of
-    /// a commit.
+    /// True if a snapshot at `point` is usable, which it is unless it is behind this log's commit index. Without a
+    /// usable database file at `flushed`, an older snapshot is usable too if the log continues it. This log may be the
+    /// only one that knows of a commit.
     pub(crate) fn gains_from(&self, point: &LogPoint, flushed: Option<Position>) -> bool {
         let has_state = flushed.is_some_and(|flushed| flushed >= self.trimmed());
         let own = self.last_committed(Position(0));
@@ -272,8 +272,8 @@ impl RaftStore {
         is_newer || (!has_state && self.index().term(point.index) == Some(point.term))
     }
 
-    /// Goes on from a snapshot of another member. Votes stay, and so do later entries that this member may have
-    /// confirmed.
+    /// Continues the log from another member's snapshot. The vote stays unless the term rises. Later entries stay if
+    /// the log matches the snapshot, because this member may have confirmed them.
     pub fn go_on_from(&self, point: LogPoint) -> Result<(), Error> {
         let mut hard = self.hard();
         let keeps_rest = self.index().term(point.index) == Some(point.term);
@@ -302,7 +302,7 @@ impl RaftStore {
         self.force_alone_at(id, &[])
     }
 
-    /// The same with the peer URLs for a member that was removed, and so has none.
+    /// Like `force_alone`. `peer_urls` is used if the member was removed, and so has none in the table.
     pub fn force_alone_at(&self, id: MemberId, peer_urls: &[String]) -> Result<Position, Error> {
         let hard = self.hard();
         let index = self.index().last() + 1;
@@ -314,7 +314,7 @@ impl RaftStore {
         Ok(Position(index - 1))
     }
 
-    /// Counts a start on a database file at `flushed`, which proves the log committed up to there.
+    /// Records a start. The database file at `flushed` proves that the log is committed up to there.
     pub fn start_at(&self, flushed: Position) -> Result<(), Error> {
         let hard = self.hard();
         if self.awaits_state() {
@@ -332,7 +332,7 @@ impl RaftStore {
         self.write_when_space(Vec::new(), HardRecord { commit, starts: hard.starts + 1, ..hard })
     }
 
-    /// The position before the first entry. A database file below it cannot go on.
+    /// The position before the first entry. The log cannot continue a database file below this position.
     pub fn trimmed(&self) -> Position {
         let index = self.index();
         Position(if index.awaits_state { u64::MAX } else { index.point.index })
@@ -344,7 +344,7 @@ impl RaftStore {
         Position(if index.awaits_state { 0 } else { index.hard.commit })
     }
 
-    /// The members at that position.
+    /// The table of members at the committed position.
     pub fn table(&self) -> MemberTable {
         let index = self.index();
         index.table_at(index.hard.commit).clone()
@@ -379,7 +379,7 @@ impl RaftStore {
         (first > index.last() || index.cached(first).is_some()) && index.tables.range(first..).next().is_none()
     }
 
-    /// True if `trim` keeps the entries after `matched` of its own accord.
+    /// True if the entries after `matched` are in the tail, which `trim` keeps even without a pin.
     pub(crate) fn is_in_tail(&self, matched: u64, tail_bytes: u64) -> bool {
         let index = self.index();
         let next_and_last = index.slot(matched + 1).zip(index.slots.back());
@@ -401,7 +401,7 @@ impl RaftStore {
         self.append_frames(entries, hard)
     }
 
-    /// No frame claims a commit beyond its own entries.
+    /// Writes entries in frames of limited weight. No frame stores a commit index beyond its last entry.
     fn append_frames(&self, entries: impl IntoIterator<Item = LogEntry>, hard: HardRecord) -> Result<(), Error> {
         let mut frame = Vec::new();
         let mut bytes = 0;
@@ -419,7 +419,7 @@ impl RaftStore {
         self.write_or_shed(frame, hard)
     }
 
-    /// As `Log::erase`, for the entries below a position. `drop_erased` and `trim` do the work.
+    /// Like `Wal::erase`, for the entries below a position. `drop_erased` and `trim` then remove them.
     pub(crate) fn erase(&self, below: Position) -> Result<bool, Error> {
         let mut records = self.records();
         if self.index().erased_below < below {
@@ -433,7 +433,7 @@ impl RaftStore {
         records.erase(frame_position)
     }
 
-    /// Has the next order forget the entries in files that are to be erased, once all of them are flushed and none lies
+    /// Queues a trim of the entries in the files that are to be erased, once all of them are flushed and none lies
     /// above `upto`.
     pub(crate) fn drop_erased(&self, upto: u64) {
         let mut index = self.index();
@@ -441,9 +441,8 @@ impl RaftStore {
         index.forget_before(first_clean_frame, upto);
     }
 
-    /// Lets the next orders free the long segments that a past load has left, unless they contain entries above `upto`.
-    /// So an idle member keeps no file that is mostly empty. It never waits: if the writer is busy, a later call does
-    /// it.
+    /// Queues a trim of the long segments that a past load has left, unless they contain entries above `upto`. So an
+    /// idle member keeps no file that is mostly empty. It never waits: if the writer is busy, a later call does it.
     pub(crate) fn shorten_at_rest(&self, upto: u64) {
         let Some(records) = self.records.try_lock() else { return };
         let awaits_write = records.log.awaits_shortening();
@@ -463,8 +462,8 @@ impl RaftStore {
         }
     }
 
-    /// Has the next order forget flushed entries up to `upto`, but for the newest `tail_bytes` of the log, and
-    /// free one segment.
+    /// Queues a trim of the flushed entries up to `upto`, except for the newest `tail_bytes` of the log. The next write
+    /// also frees one segment that is no longer needed.
     pub(crate) fn trim(&self, upto: u64, tail_bytes: u64) {
         let awaits_repair = self.awaits_repair();
         let mut index = self.index();
@@ -473,7 +472,7 @@ impl RaftStore {
         let (Some(first), Some(last)) = (index.slots.front(), index.slots.back()) else { return };
         let goes = |slot: &EntrySlot| slot.index <= upto.min(index.flushed) && slot.upto + tail_bytes < last.upto;
         let gone = index.slot(index.point.index + index.slots.partition_point(goes) as u64);
-        // A point may cost an fsync, so it must be worth one.
+        // A trim writes a point, which may cost an fsync. So trim only if that drops an eighth of the tail or more.
         let gone = gone.filter(|gone| gone.upto - first.upto >= tail_bytes / 8);
         index.queue.point = index.queue.point.max(gone.map(|gone| gone.index));
     }
@@ -483,12 +482,12 @@ impl RaftStore {
         index.first_needed_frame() > index.freed_before
     }
 
-    /// Errors: that of a read for raft.
+    /// Returns the error of an earlier read for raft, if one has failed.
     pub(crate) fn check_reads(&self) -> Result<(), Error> {
         self.index().failure.clone().map_or(Ok(()), Err)
     }
 
-    /// The entries from `low` up to `high`, which is excluded, of about `max_bytes`; one at least.
+    /// Reads about `max_bytes` of the entries in `low..high`, and at least one entry.
     pub(crate) fn read(&self, low: u64, high: u64, max_bytes: u64) -> Result<Vec<LogEntry>, Error> {
         let mut entries = Vec::new();
         let mut bytes = 0;
@@ -532,7 +531,7 @@ impl RaftStore {
         self.index.lock()
     }
 
-    /// Never taken while the index is held: an fsync must not delay readers of the cache.
+    /// Locks the files. Never call this while the index is locked: an fsync must not delay readers of the cache.
     fn records(&self) -> MutexGuard<'_, RecordLog> {
         self.records.lock()
     }
@@ -584,7 +583,7 @@ impl raft::Storage for RaftStore {
         Ok(self.last_queued())
     }
 
-    /// Only a notice: the follower fetches the snapshot itself.
+    /// Returns only the snapshot's index and term, as a notice. The follower fetches the data itself.
     fn snapshot(&self, _: u64, _: u64) -> raft::Result<Snapshot> {
         let mut snapshot = Snapshot::default();
         let point = &self.index().point;

@@ -9,7 +9,7 @@ use tracing::warn;
 use super::RaftStore;
 use crate::records::{HardRecord, RaftRecord, Reserve};
 
-/// The pause between two tries of a member that is starting.
+/// The pause between two attempts to write, while a starting member waits for space.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
 
 impl RaftStore {
@@ -44,7 +44,7 @@ impl RaftStore {
         }
     }
 
-    /// True if the write that failed would fit now. The commit is on the disk then, as at a start.
+    /// True if the failed write would fit now. The commit index is then persisted, so raft can restart from the files.
     pub(crate) fn try_refused_write(&self) -> Result<bool, Error> {
         self.shed()?;
         let space = self.records().make_space_for_refused();
@@ -54,7 +54,7 @@ impl RaftStore {
         }
     }
 
-    /// As `shed`, and the log keeps no file for its own later use.
+    /// Like `shed`, but also deletes the spare files that the log keeps for reuse.
     pub(crate) fn shed_for_others(&self) -> Result<(), Error> {
         self.shed()?;
         let mut records = self.records();
@@ -72,7 +72,7 @@ impl RaftStore {
             let last = index.flushed.min(index.hard.commit);
             (last, index.slot(last + 1).map(|slot| slot.frame_position))
         };
-        // The reserve takes one point, so that point must free a file.
+        // The reserved space holds only one point, so write the point only if it frees a file.
         let frees_a_file = self.records().has_file_before(needed);
         if let Some(point) = self.point_at(Position(last)).filter(|_| frees_a_file) {
             match self.write(vec![RaftRecord::Point(point, true)], self.hard(), Reserve::Used) {

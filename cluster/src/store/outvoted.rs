@@ -1,4 +1,4 @@
-//! The durable record that a member's database file is wrong. Its log stays valid, as beside a corrupt file.
+//! The durable record that a member's database file differs from the quorum's. The member's log stays valid.
 
 use storage::Error;
 
@@ -6,7 +6,7 @@ use super::RaftStore;
 use crate::records::{RaftRecord, Reserve};
 
 impl RaftStore {
-    /// From the next `open` on, the log goes on only from a fetched snapshot.
+    /// Marks the database file as wrong. From the next `open` on, the log continues only from a fetched snapshot.
     pub(crate) fn mark_outvoted(&self) -> Result<(), Error> {
         self.write(vec![RaftRecord::Outvoted(true)], self.hard(), Reserve::Used)
     }
@@ -26,7 +26,7 @@ impl RaftStore {
         Ok(())
     }
 
-    /// Makes the entries readable again, and writes nothing.
+    /// Ignores the mark in this process, so that the entries are readable again. It writes nothing.
     pub(crate) fn overlook_outvoting(&self) {
         self.index().awaits_state = false;
     }

@@ -1,9 +1,10 @@
-//! What the log's writer fsyncs beside raft: entries that extend the log, and the upkeep of the files.
+//! The queue of the log's writer thread: entries that extend the log, trims, and the freeing of files.
 //!
-//! The node orders one write at a time. The writer executes the order, and touches only the files. The node then learns
-//! the result. So the index changes only under the node's lock, and never between two reads of raft.
+//! The node *orders* one write at a time. The writer executes the order, and touches only the files. The node then
+//! applies the result to the index. So the index changes only under the node's lock, never between two reads of raft.
 //!
-//! An order repeats the stored term and vote. Every other write first finishes the order, so neither can go back.
+//! An order writes the stored term and vote again. Every other write finishes the order first, so that the order cannot
+//! overwrite a newer term or vote.
 
 use std::collections::VecDeque;
 
@@ -13,17 +14,17 @@ use storage::{Error, Position};
 use super::{FRAME_BYTES, LogIndex, RaftStore, weight};
 use crate::records::{LogEntry, RaftRecord, Reserve, WrittenFrame};
 
-/// What is not on the disk yet.
+/// The work that waits for the writer thread.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// They follow the last slot, and none is a table. Raft's windows for entries in flight limit them.
+    /// The entries after the last fsynced one. None is a table. Raft's limits on entries in flight bound their number.
     entries: VecDeque<LogEntry>,
-    /// The last entry that is to be forgotten.
+    /// The last entry that is to be trimmed.
     pub(super) point: Option<u64>,
     pub(super) stores_commit: bool,
-    /// Each tick asks for one at most, because a file costs an fsync of the directory.
+    /// True if the next order frees a file. Only one is freed per tick, as each costs an fsync of the directory.
     pub(super) frees_file: bool,
-    /// True from an order until its result is learned.
+    /// True from an order until the node has applied its result.
     is_ordered: bool,
     /// True if the last order found no space.
     was_refused: bool,
@@ -42,7 +43,7 @@ pub(super) enum Write {
 pub(super) struct Order {
     /// Empty if only a file is to be freed.
     frame: Vec<RaftRecord>,
-    /// The oldest file goes if it ends before this frame.
+    /// The oldest file is freed if it ends before this frame.
     needed: Option<Position>,
 }
 
@@ -94,7 +95,7 @@ impl RaftStore {
         }
     }
 
-    /// Has the next order fsync the commit, unless the disk has it.
+    /// Makes the next order fsync the commit index, unless the disk already has it.
     pub(crate) fn store_commit(&self) {
         let mut index = self.index();
         index.queue.stores_commit = index.stored_commit < index.hard.commit;
@@ -112,12 +113,12 @@ impl RaftStore {
         self.index().queue.is_ordered
     }
 
-    /// True if an order found no space. Only `sync_queued` goes on from there.
+    /// True if an order found no space. No further order is made until `sync_queued` has run.
     pub(crate) fn was_refused(&self) -> bool {
         self.index().queue.was_refused
     }
 
-    /// True if there is a new order now, for `write_ordered`.
+    /// Orders the next write, if there is work and no open order. If it returns true, `write_ordered` must be called.
     pub(crate) fn order_write(&self) -> bool {
         let mut index = self.index();
         if index.queue.is_ordered || index.queue.was_refused {
@@ -156,12 +157,12 @@ impl RaftStore {
         Ok(Outcome { written, has_more_to_free, disk_bytes: records.log.size_bytes() })
     }
 
-    /// Learns the result of the order, if there is one already. It never waits: a busy writer reports again.
+    /// Applies the order's result to the index, if it is ready. It never waits: a busy writer reports again.
     pub(crate) fn learn_written(&self) -> Result<(), Error> {
         self.write.try_lock().map_or(Ok(()), |mut write| self.learn(&mut write))
     }
 
-    /// Waits for the order, and learns its result.
+    /// Waits for the order, and applies its result to the index.
     pub(crate) fn finish_order(&self) -> Result<(), Error> {
         self.write_ordered();
         self.learn(&mut self.write.lock())
@@ -196,11 +197,11 @@ impl RaftStore {
         outcome.written.map_or(Ok(()), |written| index.learn_frame(order.frame, written))
     }
 
-    /// Fsyncs all queued entries on this thread. After an error they are gone, and raft must not go on.
+    /// Fsyncs all queued entries on this thread. After an error the entries are lost, and raft must not go on.
     pub(crate) fn sync_queued(&self) -> Result<(), Error> {
         self.finish_order()?;
 
-        // The next ticks ask for the upkeep again.
+        // This also drops queued trims and the like. The next ticks queue them again.
         let queue = std::mem::take(&mut self.index().queue);
         if queue.was_refused && (queue.point.is_some() || self.records().log.is_cut()) {
             self.shed()?;
@@ -209,7 +210,7 @@ impl RaftStore {
         if queue.entries.is_empty() { Ok(()) } else { self.append_frames(queue.entries, self.hard()) }
     }
 
-    /// Drops what an earlier node has left in the queue. It has confirmed none of those entries.
+    /// Drops the entries that an earlier node has left in the queue. That node has confirmed none of them.
     pub(crate) fn drop_queued(&self) -> Result<(), Error> {
         self.finish_order()?;
         self.index().queue = Queue::default();

@@ -1,7 +1,7 @@
-//! Entries that have left the cache, on their way from the disk to a follower.
+//! Reads entries that have left the cache from the disk, for a follower that catches up.
 //!
-//! Raft asks for them, misses, and leaves an order. An [`OldEntryReader`] reads them without the lock of the log, so a
-//! slow disk delays neither a heartbeat nor a write.
+//! When raft asks for such entries, the store records an *order*: a pending read. An [`OldEntryReader`] executes it
+//! without the lock of the log, so a slow disk delays neither a heartbeat nor a write.
 //!
 //! The cache has the newest 16 MiB of the log. About 40 MiB of older entries may wait here, outside the memory budget.
 
@@ -14,24 +14,24 @@ use storage::{Error, Position};
 use super::{CACHED_BYTES, FRAME_BYTES, LogIndex, RaftStore, weight};
 use crate::records::{LOCATION, LogEntry, RaftRecord, decode_frame};
 
-/// The weight that one order reads at least.
+/// One order reads at least this weight of entries, if the log has that many.
 const BATCH_BYTES: u64 = FRAME_BYTES;
-/// The weight that may wait in memory.
+/// The most weight of entries that may wait in memory to be sent.
 const WAITING_BYTES_MAX: u64 = 2 * CACHED_BYTES;
-/// The most open readers. Each goes on from its position without a search, for one follower that catches up.
+/// The most open cursors. Each serves one follower that catches up, and continues without a search.
 const CURSORS_MAX: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct ReadAhead {
     ready: BTreeMap<u64, LogEntry>,
-    /// The first index of each order that the node has yet to pass on.
+    /// The first index of each order that the node has yet to pass to the reader.
     orders: BTreeSet<u64>,
-    /// The same for orders that are being read.
+    /// The first index of each order that is being read.
     in_progress: BTreeSet<u64>,
 }
 
 impl LogIndex {
-    /// Entries from `low` on that were read, of about `max_bytes`. If there is none, it leaves an order.
+    /// Takes about `max_bytes` of the loaded entries from `low` on. If none is loaded, it orders a read.
     pub(super) fn take_read_entries(&mut self, low: u64, high: u64, max_bytes: u64) -> Vec<Entry> {
         let mut entries = Vec::new();
         let mut bytes = 0;
@@ -68,8 +68,8 @@ impl RaftStore {
         read_ahead.orders.contains(&at) || read_ahead.in_progress.contains(&at)
     }
 
-    /// The first index of an order, which [`OldEntryReader::read`] must get. After a failed read there is none: the next
-    /// tick ends the member.
+    /// The first index of the next pending read. Pass it to [`OldEntryReader::read`]. After a failed read it returns
+    /// `None`, and the next tick stops the member.
     pub(crate) fn next_order(&self) -> Option<u64> {
         let mut index = self.index();
         let first = index.read_ahead.orders.pop_first().filter(|_| index.failure.is_none())?;
@@ -82,10 +82,10 @@ impl RaftStore {
     }
 }
 
-/// Fulfils orders.
+/// Executes the pending reads of old entries.
 pub(crate) struct OldEntryReader {
     store: RaftStore,
-    /// The one that was used last is last.
+    /// The open cursors, with the most recently used one last.
     cursors: Vec<FrameReader>,
 }
 
@@ -136,7 +136,7 @@ impl OldEntryReader {
         Ok(batch)
     }
 
-    /// The entries of a frame from `first` on that still belong to the log; one at least.
+    /// The entries of a frame from `first` on that still belong to the log. It returns at least one, or an error.
     fn entries_at(&mut self, frame_position: Position, first: u64) -> Result<Vec<LogEntry>, Error> {
         let missing = || Error::corrupt(LOCATION, format!("entry {first} is missing"));
         let mut cursor = match self.cursors.iter().rposition(|cursor| cursor.reaches(frame_position)) {

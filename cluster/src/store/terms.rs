@@ -1,6 +1,7 @@
 //! Where each term ended, in the log and in the part that this process has trimmed.
 //!
-//! A term has one leader. So another member's list shows if a quorum has gone on without an entry that is committed here.
+//! A term has only one leader. So another member's list reveals whether a quorum has gone on without an entry that is
+//! committed on this member.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::RaftStore;
 use crate::records::LogPoint;
 
-/// The newest terms that are remembered.
+/// The number of terms that the list keeps.
 const TERMS_MAX: usize = 1024;
 
 /// The newest terms of one log, without a gap.
@@ -22,7 +23,7 @@ pub struct TermEnds {
 }
 
 impl TermEnds {
-    /// The terms of a log up to its commit.
+    /// Lists the terms of a log up to its commit index.
     pub fn of(store: &RaftStore) -> TermEnds {
         let log = store.index();
         let mut ends = log.trimmed_terms.clone();
