@@ -1,6 +1,6 @@
-//! What a member remembers of a migration that it made together with others.
+//! The marker file of an in-place migration that a member has made together with others.
 //!
-//! The first line has term and index of etcd's last entry. The second has etcd's members in JSON; 0.3.0 wrote none.
+//! Line 1 has the term and the index of etcd's last entry. Line 2 has etcd's members in JSON; 0.3.0 did not write it.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ pub struct AdoptionMarker {
 }
 
 impl AdoptionMarker {
-    /// `None` unless the directory was adopted together with others.
+    /// Reads the marker; `None` unless the directory was migrated together with other members.
     async fn read(dir: &Path) -> Option<AdoptionMarker> {
         let dir = dir.to_owned();
         let text = tokio::task::spawn_blocking(move || MarkerFile(Entry::Adopted).read(&dir)).await.ok()?;
@@ -38,7 +38,7 @@ impl AdoptionMarker {
     }
 }
 
-/// What a running member answers to one that is about to adopt.
+/// A running member's answer to a member that is about to migrate its etcd directory.
 pub(crate) async fn answer_of_member(dir: &Path) -> PeerAnswer {
     let marker = AdoptionMarker::read(dir).await;
     marker.map_or(PeerAnswer::NotNow, |marker| PeerAnswer::Adoption(AdoptionState::TakenOver(marker.last)))
@@ -47,7 +47,7 @@ pub(crate) async fn answer_of_member(dir: &Path) -> PeerAnswer {
 impl Node {
     /// The members for `MemberList`. One that has not started since a migration has etcd's name and client URLs.
     ///
-    /// The shared table cannot have those: a publication there also binds the member to one directory.
+    /// The replicated table cannot store those, because a publication there also binds the member to one directory.
     pub async fn listed_table(&self) -> MemberTable {
         let mut table = self.table();
         if let Node::Member(member) = self

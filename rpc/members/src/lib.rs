@@ -18,7 +18,7 @@
 //! quorum.
 //!
 //! - **A write outlives its caller.** The member drops the command, or proposes a *fence* if the command is in flight.
-//!   `apply` skips every copy of the frame behind the fence (`engine/commit/planner/window.rs` in `storage`).
+//!   `apply` skips every copy of the frame after the fence (`engine/commit/planner/window.rs` in `storage`).
 //! - **States differ.** The members compare *fingerprints*, short summaries of their states after one frame, and
 //!   samples of their keys. The outvoted member resyncs (`running/state_comparison.rs`, `cluster::guards::verdict`).
 //! - **A disk was rolled back.** A candidate waits for the answers of all voters, for up to half an election timeout. A

@@ -26,7 +26,7 @@ impl MarkerFile {
         }
     }
 
-    /// A crash leaves the old text or the new one.
+    /// Replaces the file atomically: a crash leaves the old text or the new one.
     pub fn write(self, dir: &Path, text: &str) -> Result<(), Error> {
         write_atomic(&RealFs, &self.path(dir), text.as_bytes()).map_err(|error| self.failure("write", dir, &error))
     }
@@ -45,7 +45,7 @@ impl MarkerFile {
         self.write(dir, &lines.concat())
     }
 
-    /// None without the file. Errors: also `Corrupt`.
+    /// Reads ids in hex. A missing file gives an empty set. Errors: also `Corrupt`.
     pub(super) fn read_ids(self, dir: &Path) -> Result<BTreeSet<MemberId>, Error> {
         let no_id =
             |line| Error::corrupt(self.path(dir).display().to_string(), format!("{line:?} is no id of a member"));

@@ -1,7 +1,7 @@
 //! The ids of members that `--rejoin` and `resize` add.
 //!
-//! The table has no field for "promote this learner", and older releases could not read a new one. So the id says it:
-//! the lower half of a *marked* id is a hash of its upper half. A random id is marked once in four billion times.
+//! The table has no field for "promote this learner", and older releases could not read a new one. So the id is the
+//! flag: the lower half of a *marked* id is a hash of its upper half. One random id in four billion is marked too.
 
 use cluster::MemberTable;
 use storage::MemberId;
@@ -13,13 +13,13 @@ const LOWER_HALF: u64 = 0xffff_ffff;
 /// What a new member is to become.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// It begins as a learner, unless it is an initial member.
+    /// A voter. It begins as a learner, unless it is an initial member.
     Voter,
     Learner,
 }
 
 impl Role {
-    /// The role of a member of this table, and of its successor.
+    /// The role that a member of this table has or is to get. Its replacement gets the same role.
     pub(super) fn of(id: MemberId, table: &MemberTable) -> Role {
         if is_marked(id) || table.voters().any(|voter| voter == id) { Role::Voter } else { Role::Learner }
     }
@@ -30,18 +30,18 @@ pub(super) fn is_marked(id: MemberId) -> bool {
     id == marked(id.0)
 }
 
-/// The marked id with the upper half of a number.
+/// The marked id that has the same upper half as `number`.
 pub(super) fn marked(number: u64) -> MemberId {
     let upper = number & !LOWER_HALF;
     MemberId(upper | short_hash(&upper.to_be_bytes()) & LOWER_HALF)
 }
 
-/// The random number of a directory that has never been a member's.
+/// The random number in a new directory, from which its member id is derived.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct IdSeed(pub(super) u64);
 
 impl IdSeed {
-    /// The directory's id in a cluster. It skips ids that were removed, and those with which a copy of it has run.
+    /// Derives the directory's member id. It skips removed ids, and ids under which a copy of the directory has run.
     pub(super) fn id(self, role: Role, table: &MemberTable) -> MemberId {
         let numbers = (0_u64..).map(|turn| short_hash([self.0, turn].map(u64::to_be_bytes).as_flattened()));
         let mut ids = numbers.map(|number| match role {

@@ -23,11 +23,11 @@ pub struct NodeFlags {
     pub forces: bool,
     /// True if a flag gives this server's peer URLs.
     pub has_peer_urls: bool,
-    /// Why a new directory is refused, if `--initial-cluster` names only somebody else.
+    /// The refusal for a new directory, if `--initial-cluster` names only other servers.
     pub unlisted: Option<String>,
     /// What is wrong with an `--initial-cluster` that names several peers, if the flags make no cluster of them.
     pub stray_peers: Option<String>,
-    /// The error stops only a member.
+    /// The settings for a member, or why the flags are invalid for one. A single node ignores the error.
     pub member: Result<MemberSettings, String>,
 }
 
@@ -51,7 +51,7 @@ pub struct MemberSettings {
     pub initial_cluster: BTreeMap<String, Vec<String>>,
     /// This member's advertised peer URLs, sorted.
     pub peer_urls: Vec<String>,
-    /// False if they are etcd's default, which says nothing about a member that has data.
+    /// False if the peer URLs are etcd's default. The default is not compared with a member's stored URLs.
     pub are_peer_urls_given: bool,
     pub token: String,
     /// A directory without data joins the others instead of bootstrapping a cluster with them.
@@ -75,7 +75,7 @@ pub struct MemberSettings {
     pub sizes_log_by_volume: bool,
     /// `--enable-lease-checkpoint`.
     pub checkpoints_leases: bool,
-    /// How often the keys are compared with those of the others.
+    /// How often the hash of all keys is compared with the other members' (`--corrupt-check-time`).
     pub compare_interval: Option<Duration>,
 }
 
@@ -93,13 +93,13 @@ impl MemberSettings {
         ServerIdentity { token: self.token.clone(), name: self.name.clone() }
     }
 
-    /// Blocks. The error is one line.
+    /// Returns these settings with the TLS files loaded. Blocks. The error is a one-line message.
     pub fn with_loaded_tls(&self) -> Result<MemberSettings, String> {
         let rules = self.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
         Ok(MemberSettings { trust: PeerTrust { rules, ..self.trust.clone() }, ..self.clone() })
     }
 
-    /// Like `with_loaded_tls`, for files that the server goes on to use: `certificates` follows their expiry.
+    /// Like `with_loaded_tls`, and also registers the files with `certificates`, which monitors their expiry.
     pub(super) fn with_followed_tls(&self, certificates: &LoadedCertificates) -> Result<MemberSettings, String> {
         let settings = self.with_loaded_tls()?;
         if let Some(tls) = &settings.trust.rules {
@@ -108,8 +108,8 @@ impl MemberSettings {
         Ok(settings)
     }
 
-    /// Within this time, a cluster that lists these URLs calls: a leader with each heartbeat, and every member
-    /// probes twice per election timeout, also without a leader.
+    /// The time within which a cluster that lists these URLs must call. A leader calls with each heartbeat, and every
+    /// member probes twice per election timeout, even without a leader.
     pub(super) fn call_wait(&self) -> Duration {
         self.election * 3 / 2 + 2 * self.heartbeat
     }
@@ -124,7 +124,7 @@ impl MemberSettings {
         self.peer_urls.iter().map(|url| format!("{}={url}", self.name)).collect::<Vec<_>>().join(",")
     }
 
-    /// Each name and URL of `--initial-cluster`, but for this member's.
+    /// Each name and URL of `--initial-cluster`, except for this member's URLs.
     pub(super) fn listed_others(&self) -> impl Iterator<Item = (&String, &String)> {
         let listed = self.initial_cluster.iter().flat_map(|(name, urls)| urls.iter().map(move |url| (name, url)));
         listed.filter(|(_, url)| !self.peer_urls.contains(url))
@@ -136,7 +136,7 @@ impl MemberSettings {
     }
 }
 
-/// The same for sorted peer URLs and any token.
+/// The id of an initial member with these sorted peer URLs and this token, as etcd computes it.
 pub(super) fn initial_member_id(peer_urls: &[String], token: &str) -> MemberId {
     MemberId(short_hash((peer_urls.concat() + token).as_bytes()))
 }
@@ -159,7 +159,7 @@ pub struct MemberEntry {
 }
 
 impl MemberEntry {
-    /// A table that has never changed is that of the initial members, whose log begins empty.
+    /// True if the table has never changed. It then lists the initial members, whose log begins empty.
     pub(crate) fn is_in_new_cluster(&self) -> bool {
         self.table.edition == 0
     }

@@ -1,4 +1,4 @@
-//! Why a server does not come to serve.
+//! The errors that end a start.
 
 use std::fmt;
 
@@ -12,13 +12,13 @@ use storage::dir::StartBan;
 pub enum StartError {
     /// The flags, the directory or another member forbid the start.
     Refused(String),
-    /// No cluster takes this server, or knows its directory; or an empty one would begin beside a former store.
+    /// No cluster accepts this server or knows its directory, or an empty store would begin beside a former one.
     CannotJoin(String),
     /// An earlier start has left a marker file that forbids this one.
     Banned(StartBan),
     /// The directory cannot be read or written.
     Storage(#[from] storage::Error),
-    /// A member's files are corrupt or do not fit together. The advice is for a start that has no remedy.
+    /// A member's files are corrupt or do not match. The advice is shown if there is no automatic remedy.
     Defective { defect: Defect, error: storage::Error, advice: &'static str },
     /// A member has learnt that it cannot go on.
     Departed(#[from] Departure),

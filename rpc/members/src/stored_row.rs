@@ -9,10 +9,11 @@ use storage::dir::Entry;
 
 use super::marker_file::MarkerFile;
 
-/// etcd's default, which nobody has chosen.
+/// etcd's default peer URL, which does not count as the operator's choice.
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
-/// As in etcd, these URLs count instead of `--initial-advertise-peer-urls`, while the name follows `--name`.
+/// A single node's name and peer URLs. As in etcd, the stored URLs override `--initial-advertise-peer-urls`, while the
+/// name follows `--name`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredRow {
     pub name: String,
@@ -31,7 +32,7 @@ impl StoredRow {
         StoredRow { name, peer_urls: row.peer_urls.clone() }
     }
 
-    /// `None` without the file. Errors: `Io`, also if the file is corrupt, which harms no data.
+    /// Reads the file; `None` if it is missing. Errors: `Io`, also for a corrupt file, because that harms no data.
     pub fn read(dir: &Path) -> Result<Option<StoredRow>, Error> {
         let corrupt = |error| Error::Io {
             doing: format!("read {}", MarkerFile(Entry::OwnMember).path(dir).display()),
@@ -44,7 +45,7 @@ impl StoredRow {
         MarkerFile(Entry::OwnMember).write(dir, &serde_json::to_string(self).expect("it has only strings"))
     }
 
-    /// Writes nothing for the default URL, so that a later flag replaces it.
+    /// Writes the file unless the URL is the default, so that a later flag can still set the URL.
     pub fn write_if_chosen(&self, dir: &Path) -> Result<(), Error> {
         if self.is_chosen() { self.write(dir) } else { Ok(()) }
     }

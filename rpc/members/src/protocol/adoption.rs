@@ -19,17 +19,17 @@ pub struct EtcdStanding {
     pub last: EntryId,
     /// Its `consistent_index`.
     pub applied_index: u64,
-    /// Why it cannot supply the state.
+    /// A defect of this member's data. With one, it supplies the migrated state only if no other member can.
     pub flaw: Option<String>,
     /// The members that have answered its last round of questions.
     pub reached: BTreeSet<MemberId>,
 }
 
-/// What a member answers to the others.
+/// The state of a member's migration, as it reports it to the others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AdoptionState {
-    /// etcd could still start on its directory.
+    /// The directory is unchanged, so etcd could still start on it.
     Waiting(EtcdStanding),
-    /// Its state began with etcd's log up to this entry.
+    /// The member has migrated, and its data includes etcd's log up to this entry.
     TakenOver(EntryId),
 }

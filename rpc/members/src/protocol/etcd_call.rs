@@ -1,4 +1,4 @@
-//! The call of a running etcd, which dials each member of its cluster ten times a second until it gets a stream.
+//! Parses the call of a running etcd, which dials each of its members ten times a second until it gets a stream.
 
 use http::HeaderMap;
 use storage::MemberId;

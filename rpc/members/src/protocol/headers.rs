@@ -1,4 +1,4 @@
-//! The parts of a greeting that travel in headers, because its packet cannot grow.
+//! The fields of a greeting that travel in HTTP headers, because the encoding of its packet is fixed.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,7 +13,7 @@ use super::{PeerGreeting, SMALL_BYTES};
 /// Lists the features of the database file that the sender reads. Without it, 0.8.0 would decompress a snapshot.
 const FEATURES: &str = "sternpost-features";
 const COMPRESSED_VALUES: &str = "compressed-values";
-/// These four are packets in base64.
+/// The values of these four headers are packets in base64.
 const INCARNATION: &str = "sternpost-incarnation";
 const CLAIM: &str = "sternpost-claim";
 const LEASE_GRACE: &str = "sternpost-lease-grace";
@@ -43,7 +43,7 @@ pub(crate) fn write(mut request: Builder, greeting: &PeerGreeting, login: Option
     request
 }
 
-/// Completes the greeting of the packet. `None` if a header is malformed.
+/// Adds the fields from the headers to a packet's greeting. Returns `None` if a header is malformed.
 pub(super) fn read(headers: &HeaderMap, greeting: PeerGreeting) -> Option<(PeerGreeting, Option<Login>)> {
     let greeting = PeerGreeting {
         claim: optional_packet(headers, CLAIM)?,

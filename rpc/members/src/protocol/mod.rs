@@ -1,6 +1,6 @@
 //! The protocol between members: one HTTP/2 request per question, with packets in both bodies.
 //!
-//! A request has a greeting and a question. New questions and answers go last in their lists.
+//! A request has a greeting and a question. Add new questions and answers at the end of their enums.
 
 mod adoption;
 pub(super) mod etcd_call;
@@ -34,39 +34,39 @@ pub(super) use self::reports::{BackupAnswer, BackupQuestion, StateAnswer, StateQ
 pub use self::reports::{ClusterReport, MemberCertificate, MemberCondition, MemberProfile, Renewal};
 use rpc_state::traffic::KeyTraffic;
 
-/// The path has the version of the protocol.
+/// The path includes the version of the protocol.
 pub(super) const PATH: &str = "/sternpost/member/1";
-/// A web page cannot send this type to another origin.
+/// A browser does not let a web page send this content type to another origin.
 pub(super) const MEDIA_TYPE: &str = "application/x-sternpost-packets";
-/// The limits of a packet: from a stranger, and from a member.
+/// The most bytes in a packet from an unchecked caller, and in a packet from a member.
 pub(super) const SMALL_BYTES: usize = 64 << 10;
 pub(super) const LARGE_BYTES: usize = storage::wal::frame::LARGE_FRAME_LEN_MAX;
-/// A request that brings no greeting is ended after this time.
+/// A request is ended if its greeting has not arrived after this time.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Serialize, Deserialize)]
 pub enum PeerQuestion {
-    /// Raft's messages follow. The answers are signs of life, and a refusal.
+    /// A stream of Raft's messages follows. The receiver answers with keep-alives, and perhaps with a refusal.
     Messages,
     Members,
-    /// A snapshot: its `LogPoint`, then its chunks. The sender gets signs of life in each pause.
+    /// Asks for a snapshot: its `LogPoint`, then its chunks. Keep-alives fill each pause.
     State,
     Change(MemberId, MemberChange),
     Renew(LeaseId),
     TimeToLive(LeaseId),
-    /// The caller of a simple token that the receiver knows.
+    /// Asks which user a simple token belongs to.
     Token(String),
     /// The hash of the keys at a revision.
     Hash(i64),
-    /// Takes forgotten versions out of the files.
+    /// Asks the receiver to erase forgotten versions from its files.
     Erase,
-    /// Not asked or answered any more. It keeps the numbers of the later questions.
+    /// Obsolete. The variant stays so that the later questions keep their numbers.
     Probe,
     /// The receiver cannot call the sender, and is to send raft's messages in the answer, as `PeerAnswer::Messages`.
     Collect(Lane),
     /// The receiver's state at a position.
     Compare(StateQuestion),
-    /// A renewal whose caller the receiver authorizes itself.
+    /// Asks to renew a lease. The receiver checks the caller's permissions itself.
     RenewFor(Caller, LeaseId),
     /// Simple tokens that the sender has issued or seen in use.
     Tokens(Vec<(String, Caller)>),
@@ -76,13 +76,13 @@ pub enum PeerQuestion {
     Applied,
     /// How much of etcd's log the receiver has, while the members migrate etcd's directories.
     Adoption,
-    /// A change of the members, for a sender that is no member.
+    /// Asks for a membership change on behalf of a sender that is not a member.
     Rejoin(RejoinQuestion),
-    /// About the backup in a bucket.
+    /// A question about the backup.
     Backup(BackupQuestion),
-    /// As `Probe`.
+    /// Obsolete, like `Probe`.
     Traffic,
-    /// The receiver's row in the web UI.
+    /// Asks for the receiver's condition, which the web UI shows.
     Condition,
     /// This member asks the leader whether it may leave service for a snapshot transfer.
     Leave(MemberId),
@@ -92,15 +92,15 @@ pub enum PeerQuestion {
     TrafficAndConflicts,
     /// Measures a round trip, and asks for the receiver's `ProbeReport`, health and incarnation.
     Health,
-    /// Like `RenewFor`, after the receiver has caught up, and with its revision.
+    /// Like `RenewFor`, but the receiver also catches up, and returns its revision.
     RenewWithRevision(Caller, LeaseId),
-    /// Like `Applied`. A release that knows this question can apply a bump of the revision.
+    /// Like `Applied`. An answer also proves that the receiver's release can apply a bump of the revision.
     MayBump,
     /// The receiver cannot call the sender, and is to send its questions in the answer, as `PeerAnswer::Question`.
     CollectQuestions,
-    /// The packet with the answer to the collected question of this number.
+    /// Delivers the answer, as a packet, to the collected question with this number.
     Reply(u64, Bytes),
-    /// What the receiver's files and flags add to its `Condition`.
+    /// Asks for the receiver's `MemberProfile`: its certificates, data limit and shared flags.
     Profile,
     /// Whether the receiver has no data, and has never had a leader beside another member. Any caller may ask.
     IsFounding,
@@ -124,13 +124,13 @@ pub enum PeerAnswer {
     Point(LogPoint),
     Piece(Bytes),
     Changed(Result<MemberTable, ChangeRefusal>),
-    /// `None` if there is no such lease.
+    /// A lease's TTL; `None` if there is no such lease.
     Seconds(Option<i64>),
     Caller(Option<Caller>),
     Hash(KeysHash),
     /// The files that were not erased, each with the reason.
     Erased(Vec<String>),
-    /// Not sent any more. It keeps the numbers of the later answers.
+    /// Obsolete. The variant stays so that the later answers keep their numbers.
     Probed(ProbeReport),
     Messages(Vec<PeerMessage>),
     Compared(StateAnswer),
@@ -140,11 +140,11 @@ pub enum PeerAnswer {
     Adoption(AdoptionState),
     Rejoin(RejoinAnswer),
     Backup(BackupAnswer),
-    /// As `Probed`.
+    /// Obsolete, like `Probed`.
     Traffic(Vec<KeyTraffic>),
     Condition(MemberCondition),
     LeaveGranted,
-    /// The connection of a stream of messages, or of a snapshot, still works.
+    /// A keep-alive on a stream of messages or on a snapshot transfer.
     Listening,
     Terms(TermEnds),
     TrafficAndConflicts(Vec<(f64, KeyTraffic)>),
@@ -159,16 +159,16 @@ pub enum PeerAnswer {
 /// The answer to a probe.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ProbeReport {
-    /// The clock of the machine.
+    /// The wall clock of the answering machine.
     pub(super) wall_ms: u64,
     pub(super) committed: u64,
-    /// Why this member cannot call the one that asks.
+    /// Why the answering member cannot call the asking one.
     pub(super) cannot_call: Option<String>,
-    /// False if a quorum cannot call this member.
+    /// False if a quorum cannot call the answering member.
     pub(super) is_callable: bool,
 }
 
-/// The answer of `HashKV`. Two hashes compare if their compacted revisions are equal.
+/// The answer of `HashKV`. Two hashes are comparable only if their compacted revisions are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeysHash {
     pub compacted: i64,
@@ -180,14 +180,14 @@ pub struct PeerRequest {
     pub greeting: PeerGreeting,
     pub question: PeerQuestion,
     pub(super) login: Option<Login>,
-    /// The edge has put the address and the certificate of the sender there.
+    /// The request's extensions, in which the listener has stored the sender's address and certificate.
     pub(super) extensions: http::Extensions,
-    /// The packets behind the question.
+    /// The packets that follow the question.
     pub(super) rest: PacketStream,
 }
 
 impl PeerRequest {
-    /// Reads greeting and question. The error is the status of the refusal.
+    /// Reads the greeting and the question. The error is the HTTP status to answer with.
     pub(super) async fn read(request: Request<Body>) -> Result<PeerRequest, StatusCode> {
         if request.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != MEDIA_TYPE) {
             return Err(StatusCode::UNSUPPORTED_MEDIA_TYPE);
@@ -217,7 +217,7 @@ impl PacketStream {
         PacketStream { body: body.into_data_stream(), reader: PacketReader::default(), received: 0, silence_max: None }
     }
 
-    /// The next packet. Dropping the future loses nothing. The error is one line.
+    /// Reads the next packet. It is safe to cancel. The error is a one-line message.
     pub(super) async fn next<T: DeserializeOwned>(&mut self, bytes_max: usize) -> Result<T, String> {
         loop {
             if let Some(value) = self.reader.take(bytes_max).map_err(|error| error.to_string())? {
@@ -235,7 +235,7 @@ impl PacketStream {
     }
 }
 
-/// The outer errors of a body say only that it could not be read.
+/// The text of the innermost error. The outer errors of a body say only that it could not be read.
 pub(crate) fn first_cause(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), first_cause)
 }

@@ -1,5 +1,5 @@
-//! What servers without a member entry, and `resize`, exchange with members. New questions and answers go last in their
-//! lists.
+//! The messages that `resize`, and servers without a member entry, exchange with members. Add new questions and answers
+//! at the end of their enums.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use cluster::MemberTable;
 use serde::{Deserialize, Serialize};
 use storage::MemberId;
 
-/// A request to the leader of one cluster. The sender is no member.
+/// A request to the leader of one cluster. The sender is not a member.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RejoinQuestion {
-    /// An address may have passed to a member of another cluster.
+    /// The id of the intended cluster. The leader's address may have passed to a member of another cluster.
     pub(crate) cluster: u64,
     pub(crate) change: EntryChange,
 }
@@ -29,12 +29,12 @@ pub(crate) enum EntryChange {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum RejoinAnswer {
-    /// The answer of a server without a member entry to the question for the members.
+    /// The answer to `PeerQuestion::Members` from a server that has no member entry.
     Vacant(Vacancy),
     Changed(ChangedCluster),
-    /// The reason, in one line.
+    /// The change is refused for now, with a one-line reason.
     Refused(String),
-    /// The same for a refusal that asking again does not change.
+    /// The change is refused, and a retry will not help.
     Forbidden(String),
 }
 
@@ -52,7 +52,7 @@ pub struct Vacancy {
     pub(crate) name: String,
     pub(crate) token: String,
     pub(crate) initial_cluster: BTreeMap<String, Vec<String>>,
-    /// The number from which its member id follows.
+    /// The random number from which its member id is derived.
     pub(crate) seed: u64,
     /// Why it takes no part in bootstrapping a cluster.
     pub(crate) objection: Option<String>,

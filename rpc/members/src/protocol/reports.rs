@@ -28,7 +28,7 @@ pub struct MemberCondition {
     pub trouble: Option<String>,
 }
 
-/// What a member says of its files and flags. A member of 0.9.0 does not.
+/// A member's report on its TLS files, data limit and flags. A member of 0.9.0 sends none.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct MemberProfile {
     /// For each file, the certificate that expires first.
@@ -45,7 +45,7 @@ pub struct MemberProfile {
 pub struct MemberCertificate {
     pub file: String,
     pub subject: String,
-    /// The end of its validity: for people, and in seconds since 1970.
+    /// The end of its validity, as text and in seconds since 1970.
     pub not_after: String,
     pub not_after_seconds: u64,
 }
@@ -53,7 +53,7 @@ pub struct MemberCertificate {
 /// The answer to a renewal.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Renewal {
-    /// In seconds; 0 if there is no such lease.
+    /// The lease's TTL in seconds; 0 if there is no such lease.
     pub ttl: i64,
     /// A revision that includes every acknowledged write, and at which `ttl` is true.
     pub revision: Revision,
@@ -68,7 +68,7 @@ pub struct StateQuestion {
     pub(crate) first_key: Key,
 }
 
-/// One member's answer. A part is `None` if the member cannot tell it, for example after a restart or a compaction.
+/// One member's answer. A part is `None` if the member cannot compute it, for example after a restart or a compaction.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StateAnswer {
     pub(crate) fingerprint: Fingerprint,

@@ -1,4 +1,4 @@
-//! Sizes the log that a leader keeps for a member that is away, by the space on the volume.
+//! Sets how much log a leader keeps for an absent member, from the free space of the volume.
 //!
 //! The log takes up to 3 GiB, but at most half of the spare space: `free − 2 GiB − 2.25 × data`.
 
@@ -10,23 +10,23 @@ use storage::fs::FileSystem;
 
 use super::membership::Membership;
 
-/// A minute of writes at 40 MB/s, and the weight of their entries. An entry weighs 4 KiB or more, so the index of this
-/// log has at most 786,432 entries, which take 24 MiB of memory.
+/// Enough for a minute of writes at 40 MB/s, with the overhead of their entries. An entry weighs 4 KiB or more, so the
+/// index of this log has at most 786,432 entries, which take 24 MiB of memory.
 const BYTES_MAX: u64 = 3 << 30;
-/// Stays free for the ordinary log and a flush. A smaller volume keeps only the ordinary log.
+/// The space that stays free for the ordinary log and a flush. A smaller volume keeps only the ordinary log.
 const RESERVE_BYTES: u64 = 2 << 30;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The bytes of log to keep. The log lowers `free` as it grows, so it ends at half of the space that was free at first.
-/// The other half is left for new data, and the log gets shorter as that data arrives.
+/// The bytes of log to keep. The log lowers `free` as it grows, so it stops at half of the initial spare space. The
+/// other half is left for new data, and the log gets shorter as that data arrives.
 fn allowance(free: u64, data_bytes: u64) -> u64 {
-    // The budget refuses puts unless the data and a copy of it fit, each with a margin of 12.5 %.
+    // The store refuses puts unless the data and a copy of it fit, each with a margin of 12.5 %.
     let for_data = (data_bytes / 4).saturating_mul(9);
     free.saturating_sub(for_data).saturating_sub(RESERVE_BYTES).min(BYTES_MAX)
 }
 
 impl Membership {
-    /// Follows the free space of this member's volume until the process ends.
+    /// Adjusts the log's size to the free space of this member's volume, until the process ends.
     pub(crate) async fn size_absence_log(self: Arc<Self>, fs: Arc<dyn FileSystem>) {
         let member = Arc::downgrade(&self);
         let check = move || {

@@ -1,4 +1,4 @@
-//! Lets members tell each other about the backup: its timeline, their settings, and how far the leader has come.
+//! Exchanges backup reports between members: the timeline, their settings, and the leader's progress.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use rpc_state::backup::{BackupReport, SharedBackupState};
 /// A member that has not answered after this time is left out of one exchange.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the other members have said in one exchange. A single node has none.
+/// A summary of the other members' reports in one exchange. A single node gets no reports.
 #[derive(Debug, Default)]
 pub struct PeerBackups {
-    /// One of them serves or knows a timeline, so the store is past its first start.
+    /// True if another member serves or knows a timeline, so that this is not the store's first start.
     pub is_store_known: bool,
-    /// One of them leads, and writes the backup.
+    /// True if another member leads, and writes the backup.
     pub has_writer: bool,
-    /// Those that have answered are a quorum together with this member.
+    /// True if this member and those that have answered form a quorum.
     pub has_quorum: bool,
 }
 
@@ -42,7 +42,7 @@ impl Node {
         }
     }
 
-    /// Has the leader upload all changes, and waits for it. Returns the bucket's revision, or one line.
+    /// Makes the leader upload all changes, and waits for it. Returns the backup's revision, or a one-line error.
     pub async fn back_up_now(&self, backup: &SharedBackupState, full: bool) -> Result<Revision, String> {
         let Node::Member(member) = self else { return backup.back_up_now(full).await };
         let leader = member.standing().leader.ok_or("the cluster has no leader")?;
@@ -76,7 +76,7 @@ impl Membership {
         }
     }
 
-    /// Whether a member has `--backup-to`; `None` if it does not tell.
+    /// Whether a member has `--backup-to`; `None` if it does not answer or is still starting.
     pub(super) async fn has_backup(&self, id: MemberId) -> Option<bool> {
         if id == self.id() {
             return Some(self.server.backup.status().is_some());
@@ -84,7 +84,7 @@ impl Membership {
         Some(self.exchange_backup_report(id).await?.report()?.fingerprint.is_some())
     }
 
-    /// `None` if the member does not answer.
+    /// Sends this member's report, and records the other's. Returns `None` if that member does not answer.
     async fn exchange_backup_report(&self, id: MemberId) -> Option<BackupAnswer> {
         let question = PeerQuestion::Backup(BackupQuestion::Report(self.id(), self.server.backup.report()));
         let Ok(PeerAnswer::Backup(answer)) = timeout(REPORT_TIMEOUT, self.peers.ask(id, &question)).await else {

@@ -1,11 +1,11 @@
-//! Decides whether a server that is alone gives way to a cluster that expects one of its members at these peer URLs.
+//! Decides whether a lone server *gives way* (stops serving) to a cluster that expects a member at its peer URLs.
 //!
 //! The first member of a cluster often keeps flags that list only itself. If it comes back with an empty volume, the
 //! calls of the others are the only sign that its empty keyspace must not be served.
 //!
 //! Only a caller with this server's token and name displaces it. A call for a member that was added and never started
-//! has no name, so it only causes a warning. An etcd sends neither token nor name. It must call the id that this server
-//! would have as an initial member, which follows from its token and peer URLs.
+//! has no name, so it only causes a warning. An etcd sends neither token nor name. It displaces this server only if it
+//! calls the id that the server would have as an initial member, which is derived from its token and peer URLs.
 //!
 //! A new directory first waits for such calls (`peer_port.rs`), for up to 10 s with long election timeouts.
 //!
@@ -33,18 +33,18 @@ use crate::protocol::PeerGreeting;
 
 /// The revision of a keyspace to which no key was ever written.
 const UNWRITTEN: Revision = Revision(1);
-/// A keyspace that began empty gives way to a cluster for so long. Later a stray call must not end it.
+/// For this long, a keyspace that began empty gives way to a cluster. After that, a stray call must not stop it.
 const NEW_FOR: Duration = Duration::from_secs(3600);
 
 static STRAY_CALL: RareLine = RareLine::new();
 
-/// The keyspace that is served at these URLs now. Its methods may fsync a file.
+/// The keyspace that this server serves, with the facts that decide whether it gives way. Its methods may fsync.
 #[derive(Debug)]
 pub(crate) struct ServedKeyspace {
     keyspace: Keyspace,
     dir: PathBuf,
     identity: ServerIdentity,
-    /// `None` if the keyspace had keys at the start.
+    /// When the keyspace was opened empty; `None` if it had keys at the start.
     began_empty: Option<Instant>,
     /// The reason, once it has given way.
     displaced: OnceLock<String>,
@@ -71,7 +71,7 @@ impl ServedKeyspace {
         self.hear(greeting, self.identity.kinship(greeting))
     }
 
-    /// The same for an etcd, which names neither token nor member. The id `initial_member` is a hash of token and URLs.
+    /// Like `hear_other_cluster`, for an etcd, which sends no token or name. It must call the id `initial_member`.
     pub(super) fn hear_etcd(&self, caller: &PeerGreeting, initial_member: MemberId) -> Option<String> {
         self.hear(caller, if caller.to == initial_member { Kinship::Own } else { Kinship::Unsure })
     }

@@ -19,11 +19,11 @@ use crate::protocol::{ChangedCluster, EntryChange, Login, RejoinAnswer, RejoinQu
 use crate::transport::outsider::{Occupant, Outsider};
 use rpc_auth::Passwords;
 
-/// The election timeouts for which the next voter waits until the last successor is promoted. A successor that is lost
-/// too must not block the others for ever.
+/// The most election timeouts for which a voter's replacement waits until the previous successor is promoted. The wait
+/// is limited, because that successor may be lost too.
 const SUCCESSOR_ELECTIONS: u32 = 120;
 
-/// The learner that last replaced a voter here, and when. It is locked during a swap.
+/// The learner that last replaced a voter on this leader, and when. The lock is held during a swap.
 static LAST_SUCCESSOR: Mutex<Option<(MemberId, Instant)>> = Mutex::const_new(None);
 
 impl Membership {
@@ -71,7 +71,7 @@ impl Membership {
         }
     }
 
-    /// With authentication on, the proof is a member's certificate, or the password of a user with the role root.
+    /// Authorizes `resize`. With authentication on, it needs a member's certificate, or the password of a root user.
     async fn check_resize(
         &self,
         login: Option<Login>,
@@ -96,7 +96,7 @@ impl Membership {
         let host = origin.address.map(|address| address.ip());
         let is_root =
             |name: &str, access: &Access| access.check_root(&Caller::Named(name.into())).map_err(status::refused);
-        // The cost counts only if no user has a password.
+        // The bcrypt cost matters only if no user has a password.
         let checked = Passwords { cost: bcrypt::DEFAULT_COST }.check(access, user, password, host, is_root).await;
         checked.map_err(|refusal| {
             self.audit(origin.clone(), change, Some(refusal));
@@ -140,7 +140,8 @@ impl Membership {
         Ok(table)
     }
 
-    /// Calls the member's URLs. A server that only has the same flags must not displace a member that is merely down.
+    /// Checks that the successor answers at the old member's peer URLs. A server elsewhere that only has the same flags
+    /// must not replace a member that is merely down.
     async fn check_successor(&self, old: MemberId, new: MemberId) -> Result<(), String> {
         let table = self.view().table;
         let urls = &table.members.get(&old).ok_or_else(|| explain(ChangeRefusal::NotFound))?.peer_urls;

@@ -1,4 +1,4 @@
-//! Takes the bytes of forgotten versions out of the files: of this server, and of every member.
+//! Erases the bytes of forgotten versions from the files of this server, or of every member.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,8 +20,8 @@ static ERASING: Semaphore = Semaphore::const_new(1);
 /// How long a member may take. Most of it is the defragmentation of its database file.
 const ERASURE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
-/// Erases the files of this server. Returns those that may still have the bytes, each with the reason. Dropping the
-/// future cancels nothing that has begun.
+/// Erases forgotten versions from this server's files. Returns the files that may still have the bytes, each with the
+/// reason. Dropping the future does not cancel an erasure that has begun.
 pub(crate) async fn erase_here(keyspace: &Keyspace, state: &Arc<ServerState>) -> Vec<String> {
     state.backup.release_below(keyspace.status().compacted).await;
     let keyspace = keyspace.clone();
@@ -42,7 +42,7 @@ pub(crate) async fn erase_here(keyspace: &Keyspace, state: &Arc<ServerState>) ->
     on_own_thread(&ERASING, erase).await.unwrap_or_else(|error| all_files(&error.to_string()))
 }
 
-/// The set-aside folders. They may be the last copy of other writes, so nothing erases them.
+/// Lists the set-aside folders. They may be the last copy of other writes, so they are never erased.
 pub(super) fn kept_folders(dir: &Path) -> Vec<String> {
     match set_aside::list(dir) {
         Ok(folders) => folders.iter().map(|folder| format!("{} (delete it by hand)", folder.path.display())).collect(),
@@ -55,7 +55,7 @@ fn all_files(why: &str) -> Vec<String> {
 }
 
 impl Membership {
-    /// Erases the files of all members at the same time. Returns a text for each member that may still have the bytes.
+    /// Runs the erasure on all members at once. Returns a text for each member that may still have the bytes.
     pub(crate) async fn erase_everywhere(&self) -> Vec<String> {
         let table = &self.handle.store().table();
         let erased = table.members.keys().map(|id| async move {
@@ -74,7 +74,7 @@ impl Membership {
         }
     }
 
-    /// Erases the files of this member, once it knows what was forgotten.
+    /// Runs the erasure on this member, after it has caught up and so knows what was forgotten.
     pub(super) async fn erase(&self) -> Vec<String> {
         match self.in_time(self.keyspace.replica().caught_up()).await {
             Ok(Ok(())) => [erase_here(&self.keyspace, &self.server).await, kept_folders(&self.dir)].concat(),

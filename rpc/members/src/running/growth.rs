@@ -20,15 +20,15 @@ pub(super) struct Addition {
     pub(crate) reply: oneshot::Sender<Result<MemberTable, Status>>,
 }
 
-/// What a member inherits from the single node that it was.
+/// What a single node passes on when it becomes a member.
 #[derive(Clone, Debug)]
 pub struct Inheritance {
-    /// As `MemberList` showed them.
+    /// The node's peer URLs, as `MemberList` showed them.
     pub(crate) peer_urls: Vec<String>,
     pub(crate) tokens: Arc<Tokens>,
 }
 
-/// The calls that ask a single node to grow.
+/// The `MemberAdd` calls that make a single node become a member.
 #[derive(Debug)]
 pub struct Growth {
     pub inheritance: Inheritance,
@@ -38,11 +38,11 @@ pub struct Growth {
 }
 
 impl Growth {
-    /// Executes the calls at the member, and answers them.
+    /// Executes the calls on the new member, and answers them.
     pub async fn complete(mut self, member: Node, state: Arc<ServerState>) {
         let mut next = Some(self.first);
         while let Some(Addition { id, change, reply }) = next {
-            // A voter that nobody starts would cost the quorum.
+            // Skip a call whose client is gone, because a voter that nobody starts would cost the quorum.
             if !reply.is_closed() {
                 drop(reply.send(member.change(id, change, &state.errors).await));
             }
@@ -50,7 +50,7 @@ impl Growth {
         }
     }
 
-    /// Tells the first caller why the node stays single. The others learn that it stopped.
+    /// Tells the first caller why the node stays single. Later callers only learn that the server has stopped.
     pub fn fail(self, why: &str) {
         drop(self.first.reply.send(Err(status::not_grown(why))));
     }

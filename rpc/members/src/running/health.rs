@@ -13,7 +13,7 @@ use tracing::{error, info, warn};
 
 use super::membership::Membership;
 
-/// A member says this before its volume is full. It stays ready, because deletions must still reach it.
+/// The warning for a nearly full volume. The member stays ready, because deletions must still reach it.
 pub(super) const VOLUME_SHORT: &str =
     "the volume of this member is nearly full, so it refuses puts; free space on it or enlarge it";
 
@@ -31,15 +31,15 @@ impl Membership {
         *self.stall.borrow()
     }
 
-    /// What probes, `status` and the metric report. It includes troubles that end no service: of the disk, and of
-    /// writes that do not commit.
+    /// The reason that probes, `status` and the stall metric report. It also covers faults that do not take the member
+    /// out of service: a troubled disk, and writes that do not commit.
     pub(super) fn stall_reason(&self) -> Option<String> {
         let stall = || self.stall().map(|stall| stall.to_string());
         let blockage = || self.handle.write_blockage().map(|blockage| blockage.to_string());
         disk_trouble(&self.keyspace).or_else(stall).or_else(blockage)
     }
 
-    /// Sends a client elsewhere. Without another member that serves, its call waits, as on a single node.
+    /// Refuses a call during a stall, if another member serves. Otherwise the call waits, as on a single node.
     pub(super) fn check_not_stalled(&self) -> Result<(), Status> {
         match self.stall() {
             Some(stall) if self.with_health_table(|table| table.does_another_serve()) => Err(self.stall_refusal(stall)),
@@ -56,7 +56,7 @@ impl Membership {
         }
     }
 
-    /// Term and leader, for clients and metrics. A stalled leader may not have noticed that it was replaced.
+    /// The term and leader for clients and metrics. A stalled leader names no leader: it may have been replaced.
     pub(super) fn shown_standing(&self) -> Standing {
         let standing = self.standing();
         let is_doubtful = standing.leader == Some(self.id()) && self.stall().is_some();
@@ -88,7 +88,7 @@ impl Membership {
         loop {
             let settings = &self.peers.settings;
             sleep(until_aligned_tick(if is_at_rest { settings.election / 4 } else { settings.heartbeat })).await;
-            // Without its directory the member has left Raft for good, so the rules have nothing more to decide.
+            // Without its directory the member has left Raft permanently, so the rules have nothing more to decide.
             if self.keyspace.server().directory_loss().is_some() {
                 return self.set_stall(Some(Stall::NoProgress));
             }
@@ -105,7 +105,7 @@ impl Membership {
             let actions = self.with_health_table(|table| {
                 is_at_rest =
                     last_applied.replace(table.own.applied) == Some(table.own.applied) && table.is_healthy(table.id);
-                // The puts of the others are filling this volume, so their free space must be known soon.
+                // The other members' puts are filling this volume. Probe them now to learn their free space.
                 if table.own.free_space != FreeSpace::Enough {
                     self.peers.hasten_probes();
                 }
@@ -114,7 +114,7 @@ impl Membership {
                 rules.tick(self.started.elapsed(), election, table)
             });
             for action in actions {
-                // The Raft thread may be the one that hangs. The rules repeat an action that has had no effect.
+                // Limit the wait, because the Raft thread may hang. The rules repeat an action that has had no effect.
                 drop(timeout(election, self.execute(action)).await);
             }
         }

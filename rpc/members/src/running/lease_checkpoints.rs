@@ -1,4 +1,4 @@
-//! `--enable-lease-checkpoint`: while this member leads, it logs what lets leases keep their remaining TTL.
+//! `--enable-lease-checkpoint`: the leader logs checkpoints, so that leases keep their remaining TTL in an election.
 
 use std::sync::Arc;
 
@@ -7,13 +7,13 @@ use tokio::time::sleep;
 use super::membership::Membership;
 
 impl Membership {
-    /// Call this before the member answers a renewal, and then run the future.
+    /// Enables checkpoints, and returns the task that writes them. Call this before the member answers a renewal.
     pub(super) fn checkpoint_leases(self: Arc<Self>) -> impl Future<Output = ()> {
         let pause = self.keyspace.server().enable_lease_checkpoints();
 
         async move {
             loop {
-                // A missing checkpoint only lets leases live longer.
+                // A failure is ignored: a missing checkpoint only lets leases live longer.
                 drop(self.keyspace.server().checkpoint_leases().await);
                 sleep(pause).await;
             }

@@ -1,8 +1,8 @@
 //! Lets a leader go on renewing leases for a short time after it has lost its quorum, as etcd's does.
 //!
-//! A new leader adds its *grace period* to every lease, and each member announces that period to the others. A leader
-//! that confirms its quorum knows that any later term begins after it has asked. So a renewal that arrives within the
-//! shortest grace period after that question promises no more than any successor will keep.
+//! A new leader adds its *grace period* to every lease, and each member announces that period to the others. When a
+//! quorum confirms a leader, any later term must have begun after the leader asked. So for the shortest grace period
+//! after asking, the leader may renew leases alone: every successor will keep them for at least that long.
 
 use std::future::pending;
 use std::pin::pin;
@@ -17,32 +17,32 @@ use tokio::time::{Instant, sleep, timeout};
 use super::membership::Membership;
 use crate::settings::MemberSettings;
 
-/// The time in which the leader of a term may renew leases without its quorum.
+/// The *window* in which the leader of a term may renew leases without its quorum.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct GracePeriod {
     term: u64,
     end: Instant,
-    /// The monotonic clock stands still while a machine is suspended.
+    /// The same end on the wall clock, because the monotonic clock stands still while a machine is suspended.
     wall_end: SystemTime,
 }
 
 impl MemberSettings {
-    /// etcd's leader takes up to two election timeouts to step down. The heartbeats cover the age of the last
-    /// confirmation. With checkpoints there is no grace period: they would count it as part of a lease's age.
+    /// This member's grace period: two election timeouts for a leader to step down, as in etcd, and two heartbeats for
+    /// the age of the last confirmation. It is zero with checkpoints, which would count it as part of a lease's age.
     pub(crate) fn lease_grace(&self) -> Duration {
         if self.checkpoints_leases { Duration::ZERO } else { 2 * (self.election + self.heartbeat) }
     }
 }
 
 impl Membership {
-    /// Confirms the quorum once per heartbeat while this member leads and has leases. Opens the window of the last
-    /// confirmation only while the next is overdue, so a leader that can reach its quorum asks it for each renewal.
+    /// Confirms the quorum once per heartbeat while this member leads and has leases. The last confirmation's window is
+    /// open only while the next confirmation is overdue. At all other times, each renewal asks the quorum.
     pub(super) async fn track_grace_period(self: Arc<Self>) {
         let MemberSettings { heartbeat, election, .. } = self.peers.settings;
         let mut window = None::<GracePeriod>;
 
         loop {
-            // A cut also fails the probes, and must not cancel the window that it finds.
+            // A partition fails the probes, which makes the grace period zero. That must not end a current window.
             let has_grace = !self.shortest_grace().is_zero() || window.is_some_and(|last| Instant::now() < last.end);
             if !self.leads() || !self.keyspace.server().has_leases() || !has_grace {
                 sleep(until_aligned_tick(election / 4)).await;
@@ -61,14 +61,14 @@ impl Membership {
         }
     }
 
-    /// `None` if this member is not the leader of one term throughout.
+    /// Asks the quorum to confirm this leader, and returns the new window; `None` if it did not lead throughout.
     async fn confirm_quorum(&self) -> Option<GracePeriod> {
         let term = self.standing().term;
         let asked = Instant::now();
         let wall_asked = SystemTime::now();
         self.handle.read_index().await.ok()?;
 
-        // A successor may have answered.
+        // The answer may have come from a new leader.
         if self.handle.newest_term() != term || !self.keyspace.replica().keeps_time() {
             return None;
         }
@@ -77,13 +77,13 @@ impl Membership {
         Some(GracePeriod { term, end: asked + grace, wall_end: wall_asked + grace })
     }
 
-    /// Zero if that of any member is unknown, and for a lone member, which cannot lose its quorum.
+    /// The shortest grace period of all members. It is zero if one is unknown, and for a lone member, which needs none.
     fn shortest_grace(&self) -> Duration {
         let announced = self.others().into_iter().map(|id| self.peers.lease_grace_of(id).unwrap_or_default());
         announced.min().unwrap_or_default().min(self.peers.settings.lease_grace())
     }
 
-    /// Lets a new term add the longest period that any member has announced. This member's own may have been longer
+    /// Sets the period that this member adds as a new leader to the longest one announced. Its own may have been longer
     /// before a restart, but the last leader's window also ends within the period of every other voter.
     pub(super) fn adopt_longest_grace(&self) {
         let others = self.others();
@@ -92,7 +92,7 @@ impl Membership {
         self.handle.set_lease_grace(announced.fold(self.peers.settings.lease_grace(), Duration::max));
     }
 
-    /// True while a window is open. It outlasts the leader's stepping down, but not the news of a later term.
+    /// True while a window is open. It stays open when the leader steps down, but not when it hears of a later term.
     pub(super) fn is_in_grace_period(&self) -> bool {
         let Some(window) = *self.grace_period.borrow() else { return false };
         window.term == self.handle.newest_term() && Instant::now() < window.end && SystemTime::now() < window.wall_end

@@ -14,11 +14,11 @@ use tracing::{info, warn};
 use super::membership::Membership;
 use crate::protocol::{PeerAnswer, PeerQuestion};
 
-/// How long a member asks before its log says that it waits.
+/// How long a member asks for permission before it logs that it is waiting.
 const QUIET_FOR: Duration = Duration::from_secs(30);
 
 impl Membership {
-    /// Resolves when this member may leave service, and does not lead.
+    /// Resolves once the leader has permitted this member to leave service, and this member has tried to step down.
     pub(super) async fn await_leave(&self) {
         let granted = async {
             while !timeout(2 * self.peers.silence_timeout(), self.ask_for_leave()).await.unwrap_or_default() {
@@ -40,7 +40,7 @@ impl Membership {
     }
 
     pub(super) async fn grant_leave(&self, from: MemberId) -> bool {
-        // The time comes first: an answer to a probe may be older than the departure that a later time implies.
+        // Read the clock before probing. With a later time, a permit could expire after its holder's last answer.
         let now = self.started.elapsed();
         join_all(self.others().into_iter().map(|id| self.peers.probe(id))).await;
 

@@ -1,4 +1,4 @@
-//! Simple tokens among members: a login at one member is valid at all, also after that member has ended.
+//! Shares simple tokens between members, so that a login is valid at all of them, even if its member stops.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,14 +16,14 @@ use crate::protocol::{PeerAnswer, PeerQuestion};
 use rpc_auth::Tokens;
 
 const SHARE_INTERVAL: Duration = Duration::from_secs(2);
-/// A question must fit a small packet.
+/// The most tokens in one question, which must fit into `SMALL_BYTES`.
 const TOKENS_PER_QUESTION: usize = 100;
 
 impl Membership {
-    /// Tells the others of a token's caller. Waits until a quorum has it, for an election timeout at most.
+    /// Sends a token and its user to the others. Waits until a quorum has it, for an election timeout at most.
     pub(super) async fn share_token(self: &Arc<Self>, token: &str, caller: Caller) {
         let question = PeerQuestion::Tokens(vec![(token.to_owned(), caller)]);
-        // Tasks, so that the slower members get it too.
+        // Spawn tasks, so that the slower members still get the token after this function has returned.
         let tell = |id| {
             let member = Arc::clone(self);
             let question = question.clone();
@@ -42,7 +42,7 @@ impl Membership {
         }
     }
 
-    /// Tells the others of the tokens in use, which would otherwise expire there, or be lost in their restarts.
+    /// Periodically sends the tokens in use to the others, where they would otherwise expire or be lost in a restart.
     pub(crate) async fn share_used_tokens(self: Arc<Self>) {
         loop {
             sleep(until_aligned_tick((self.tokens.ttl() / 3).max(self.peers.settings.heartbeat).min(SHARE_INTERVAL)))
@@ -61,9 +61,9 @@ impl Membership {
         }
     }
 
-    /// Keeps the tokens that another member tells of.
+    /// Stores the tokens that another member has sent.
     pub(super) async fn keep_tokens(&self, tokens: Vec<(String, Caller)>) -> Option<()> {
-        // First, so that no call finds a token before its user is here.
+        // Catch up first, so that no call finds a token whose user this member does not know yet.
         self.keyspace.replica().caught_up().await.ok()?;
         tokens.into_iter().for_each(|(token, caller)| self.tokens.adopt(&token, caller));
         Some(())

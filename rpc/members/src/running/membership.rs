@@ -34,7 +34,7 @@ use rpc_state::state::ServerState;
 /// A call waits this long for a quorum, and two election timeouts more, as in etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The part of a stop that a leader may wait for its successor. Requests and the flush need the rest.
+/// The longest time that a stopping leader waits for its successor. Requests and the flush need the rest of the stop.
 const STEP_DOWN_MAX: Duration = Duration::from_secs(1);
 
 /// A running member.
@@ -48,7 +48,7 @@ pub struct Membership {
     pub(crate) server: Arc<ServerState>,
     pub(crate) dir: PathBuf,
     pub(crate) served: Arc<ServedKeyspace>,
-    /// True from the resync of an outvoted member until a comparison finds it sound.
+    /// True from a resync after a state difference until a comparison finds the new state sound.
     pub(crate) is_on_probation: AtomicBool,
     pub(crate) leave_permits: Mutex<LeavePermits>,
     /// The leader that granted the last renewal.
@@ -91,7 +91,7 @@ impl Membership {
         self.view.borrow().table.members.get(&self.id()).is_some_and(|own| own.is_learner)
     }
 
-    /// Resolves when this member cannot go on, and later starts will know that too. May fsync a file.
+    /// Resolves when this member cannot go on, after recording that for later starts if needed. May fsync a file.
     pub(super) async fn departed(&self) -> Departure {
         let departure = self.handle.departed().await;
         if let Err(error) = store_departure(&departure, &self.peers.own, self.handle.store(), &RealFs, &self.dir) {
@@ -124,7 +124,7 @@ impl Membership {
         self.ask_leader(PeerQuestion::Change(id, change), pick).await.map_err(|refusal| self.explain(refusal))
     }
 
-    /// Names the members for whose sake a change is refused.
+    /// The status for a refused change. If voters are unhealthy, it names them.
     fn explain(&self, refusal: ChangeRefusal) -> Status {
         let unwell: Vec<_> = self.with_health_table(|table| {
             table.members.voters().filter(|id| !table.is_healthy(*id)).map(|id| self.peers.label(id)).collect()
@@ -137,12 +137,12 @@ impl Membership {
         status::with_cause(status_of(refusal), &cause)
     }
 
-    /// As `Peers::ask`, for this member too.
+    /// Like `Peers::ask`, but `to` may also be this member.
     pub(super) async fn ask(&self, to: MemberId, question: PeerQuestion) -> PeerAnswer {
         if to == self.id() { self.answer(question).await } else { self.peers.ask(to, &question).await }
     }
 
-    /// Asks until a leader answers. A leader that hangs is given up shortly after the next election begins.
+    /// Asks until a leader answers. A question to a hanging leader is abandoned soon after the next election begins.
     async fn ask_leader<T>(&self, question: PeerQuestion, pick: impl Fn(PeerAnswer) -> Option<T>) -> T {
         let mut view = self.view.clone();
         let heartbeat = self.peers.settings.heartbeat;
@@ -170,7 +170,7 @@ impl Membership {
         let name = self.peers.settings.name.clone();
         let directory = self.peers.own.directory;
         let own = Publication { name, client_urls, directory, log_version: LOG_VERSION };
-        // Reads fail once the member has departed, and the departure has the better words.
+        // Reads fail once the member has departed. The keyspace's failure then gives the better error message.
         let arrival = async {
             self.keyspace.replica().caught_up().await.ok()?;
             if self.compare_state_at_start().await == Verdict::Outvoted {
@@ -214,7 +214,7 @@ impl Membership {
         }
     }
 
-    /// Resolves after three election timeouts without a leader. Noticing the loss takes the first.
+    /// Resolves after three election timeouts without a leader: one to notice the loss, and two more.
     pub async fn leaderless(&self) {
         self.leaderless_for(2 * self.peers.settings.election).await;
     }
@@ -230,7 +230,7 @@ impl Membership {
     }
 
     pub(super) async fn until(&self, condition: impl FnMut(&ClusterView) -> bool) {
-        // `self.handle` has the sender.
+        // The wait cannot fail, because `self.handle` has the sender.
         drop(self.view.clone().wait_for(condition).await);
     }
 
@@ -243,7 +243,7 @@ impl Membership {
         }
     }
 
-    /// Names the cause if a lone voter has no leader because it has added a second one.
+    /// Logs the cause if the cluster has no quorum because its second voter was added and has never started.
     pub(super) fn explain_missing_voter(&self) {
         let table = self.view().table;
         let others: Vec<_> = table.voters().filter(|id| *id != self.id()).collect();

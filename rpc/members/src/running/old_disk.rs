@@ -20,14 +20,14 @@ const OUTGROWN: &str = "this directory is a copy from before the cluster grew, w
 static CALLED_REMOVED: RareLine = RareLine::new();
 
 impl Membership {
-    /// Ends a sole voter that the caller has outgrown. True if it does.
+    /// Stops this member if it is a sole voter, and the caller has a later table. Returns true if it stops.
     pub(super) async fn give_way_to_successor(&self, caller: &PeerGreeting) -> bool {
-        // The view may lag behind a member that this one has just added.
+        // Check the newest table too, because the view may lack a member that this one has just added.
         let is_outgrown = |table: &_| self.peers.own.is_outgrown_by(caller, &self.peers.settings.identity(), table);
         if !is_outgrown(&self.view().table) || !is_outgrown(&self.handle.store().newest_table()) {
             return false;
         }
-        // A table that 0.4.0 stored after `--force-new-cluster` has no higher edition than the abandoned cluster's.
+        // Ask the caller first: 0.4.0 did not raise the edition above the old cluster's in `--force-new-cluster`.
         if !self.view().table.removed.is_empty() && self.cluster_report_at(&caller.peer_urls).await.is_none() {
             return false;
         }
@@ -37,8 +37,8 @@ impl Membership {
         true
     }
 
-    /// While this member has no leader, asks the members of `--initial-cluster` whether it was removed. Those of its own
-    /// table may all be gone.
+    /// While this member has no leader, asks the members of `--initial-cluster` whether it was removed. The members of
+    /// its own table may all be gone.
     pub(super) async fn ask_listed_members(self: Arc<Self>) {
         let settings = &self.peers.settings;
         let listed: Vec<_> = settings.initial_cluster.iter().filter(|(name, _)| **name != settings.name).collect();
@@ -66,8 +66,8 @@ impl Membership {
         }
     }
 
-    /// This cluster as the member at some URLs reports it. `None` unless that member's table can have come from this
-    /// member's.
+    /// Asks the member at `urls` for its report. Returns `None` unless it belongs to this cluster, and its table may be
+    /// a later edition of this member's.
     async fn cluster_report_at(&self, urls: &[String]) -> Option<ClusterReport> {
         let outsider = Outsider { token: None, ..Outsider::new(&self.peers.settings) };
         let Ok(Occupant::Member(report)) = outsider.ask_who_is_at(urls).await else { return None };

@@ -1,7 +1,7 @@
-//! The peer URLs of a single node, at which it hears whether a cluster expects one of its members there.
+//! Serves the peer URLs of a single node, to detect a cluster that expects one of its members there.
 //!
 //! A new directory waits for such a call for 1.5 election timeouts and two heartbeats. During that wait, a default
-//! token or name counts as a match, because a member may be restarted without its first flags.
+//! token or name counts as a match, because a member may be restarted without its original flags.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -51,14 +51,14 @@ struct PortState {
 struct ListeningNode {
     served: ServedKeyspace,
     own: PeerGreeting,
-    /// It has only this node, and those that were removed.
+    /// A table with this node as its only member, and with the ids of the removed members.
     table: MemberTable,
-    /// True if a release that kept no list of the removed members has made it a single node.
+    /// True if an older release has turned it from a member into a single node, without listing the removed members.
     has_unknown_past: bool,
 }
 
 impl PeerPort {
-    /// Blocks; needs a runtime. The error is one line.
+    /// Binds and serves the peer URLs. Blocks; needs a runtime. The error is a one-line message.
     pub(crate) fn open(settings: &MemberSettings, certificates: &edge::LoadedCertificates) -> Result<PeerPort, String> {
         if settings.listen.is_empty() {
             return Err("--listen-peer-urls is empty".to_owned());
@@ -98,7 +98,7 @@ impl PeerPort {
         Ok(())
     }
 
-    /// Resolves, with one line, when this node must stop serving.
+    /// Resolves with a one-line reason when this node must stop serving.
     pub(super) async fn displaced(&self) -> String {
         let mut displaced = self.state.displaced.subscribe();
         let why = displaced.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
@@ -133,11 +133,11 @@ impl PortState {
     fn answer(&self, greeting: &PeerGreeting, question: &PeerQuestion) -> PeerAnswer {
         let node = self.node.get();
         if matches!(question, PeerQuestion::IsFounding) {
-            // A founder that lists only itself is a single node.
+            // This node may be an initial member whose `--initial-cluster` lists only itself.
             return PeerAnswer::IsFounding(node.is_some_and(|node| node.served.is_blank()));
         }
         if greeting.cluster == 0 {
-            // A new member that was started too early learns that it has to be added.
+            // From this table, a new member that was started too early learns that it has yet to be added.
             let Some(ListeningNode { own, table, .. }) = node else { return PeerAnswer::NotNow };
             let leader = table.voters().next();
             return PeerAnswer::Members(ClusterReport { id: own.cluster, leader, table: table.clone() });
@@ -147,7 +147,7 @@ impl PortState {
             let refusal = node.own.refusal_of(greeting, &node.table, None);
             return PeerAnswer::Refused(refusal.unwrap_or(PeerRefusal::Stranger));
         }
-        // Initial members ask for the members before their cluster exists. The refusal ends their start.
+        // Initial members ask for `Members` before their cluster exists, so that question displaces nobody.
         if !matches!(question, PeerQuestion::Members) {
             self.hear(greeting);
         }
@@ -163,7 +163,7 @@ impl PortState {
             }
             None => Some(displacement::reason(greeting)),
             Some(node) if greeting.cluster == node.own.cluster => {
-                // The caller was not removed. So the cluster has grown from this directory, which is an old copy.
+                // The caller was never removed. So the cluster has grown from this directory, which is an old copy.
                 if node.has_unknown_past || self.is_forced || self.identity.is_drill(greeting) {
                     return displacement::warn_of_stray_call(greeting);
                 }

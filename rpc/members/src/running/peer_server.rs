@@ -27,10 +27,10 @@ use crate::protocol::{
 };
 use crate::transport::listener::PeerHandler;
 
-/// Snapshots that are being sent. Each keeps pages of the database file in use.
+/// Limits the snapshots that are sent at once. Each keeps pages of the database file from being reused.
 static SENDING: Semaphore = Semaphore::const_new(2);
 static HASHING: Semaphore = Semaphore::const_new(1);
-/// A request that takes no chunk of a snapshot is ended after this time.
+/// A snapshot transfer is ended if the receiver accepts no chunk for this long.
 const STALLED: Duration = Duration::from_secs(30);
 
 impl PeerHandler for Membership {
@@ -43,7 +43,7 @@ impl PeerHandler for Membership {
 
         let is_newcomer = greeting.cluster == 0
             && matches!(question, PeerQuestion::Members | PeerQuestion::IsFounding | PeerQuestion::Rejoin(_));
-        // Initial members ask for the members before their cluster exists.
+        // Initial members ask for `Members` before their cluster exists, so that question displaces nobody.
         if ![0, self.peers.own.cluster].contains(&greeting.cluster) && !matches!(question, PeerQuestion::Members) {
             self.hear_other_cluster(greeting.clone()).await;
         }
@@ -109,7 +109,7 @@ impl Membership {
         table.members.len() <= 1 && table.removed.is_empty()
     }
 
-    /// A new cluster of one may be running at the address of another cluster's member.
+    /// Handles a call from another cluster. A new cluster of one may have to give way: it may have a member's address.
     async fn hear_other_cluster(&self, greeting: PeerGreeting) {
         if !self.was_always_alone() {
             return displacement::warn_of_stray_call(&greeting);
@@ -125,7 +125,7 @@ impl Membership {
         self.peers.own.refusal_of(greeting, &self.view().table, heard).or_else(|| self.peers.admit(greeting))
     }
 
-    /// Gives signs of life while it listens, so that the sender notices a connection that has died in silence.
+    /// Receives a member's messages, and answers with keep-alives, so that the sender notices a dead connection.
     fn listen_and_answer(self: Arc<Self>, greeting: PeerGreeting, packets: PacketStream, reader: &SameTask) -> Body {
         let (answers, waiting) = mpsc::channel(1);
 
@@ -152,7 +152,7 @@ impl Membership {
         Body::from_stream(ReceiverStream::new(waiting).map(Ok::<_, Infallible>))
     }
 
-    /// Delivers a member's messages until its stream ends, or it is no member any more.
+    /// Delivers a member's messages to Raft until its stream ends, or until the sender is no longer a member.
     async fn listen(&self, greeting: PeerGreeting, mut packets: PacketStream) -> PeerAnswer {
         let from = greeting.from;
         let mut view = self.view.clone();
@@ -181,7 +181,7 @@ impl Membership {
         PeerAnswer::NotNow
     }
 
-    /// Answers a question that has one answer.
+    /// Answers a question whose answer is a single packet.
     pub(crate) async fn answer(&self, question: PeerQuestion) -> PeerAnswer {
         let keyspace = &self.keyspace;
         let answer = match question {

@@ -1,4 +1,4 @@
-//! A learner that stands for a voter asks for its vote once it has caught up.
+//! A learner that is meant to be a voter asks for its promotion once it has caught up.
 
 use std::sync::Arc;
 
@@ -10,11 +10,11 @@ use super::membership::Membership;
 use crate::member_ids::is_marked;
 
 impl Membership {
-    /// Ends at once for every other member.
+    /// Asks for the promotion until it succeeds. Returns at once unless this member is a learner with a marked id.
     pub(crate) async fn claim_vote(self: Arc<Self>) {
         let id = self.id();
         while is_marked(id) && self.is_learner() {
-            // The publication names this directory, so that no other directory can vote with this id.
+            // Wait until this directory is published, so that no other directory can vote under this id.
             if self.view().table.published(id).is_some() && self.keyspace.replica().caught_up().await.is_ok() {
                 match self.change(id, MemberChange::Promote).await {
                     Ok(_) => return info!("this member has caught up, and is a voter now"),

@@ -1,4 +1,4 @@
-//! A member is ready once the others can call it, so that a rolling update waits for their name servers.
+//! A member is ready once the others can call it. So a rolling update waits until their DNS has its new address.
 //!
 //! While it starts, a member serves no HTTP/2 at its client URLs, so that gRPC clients use another member. Probes and the
 //! JSON gateway use HTTP/1.1, which TLS selects for a client that offers both. Once its data is open, the member admits
@@ -16,11 +16,11 @@ use tracing::warn;
 
 use super::membership::Membership;
 
-/// A name server's cache keeps an old address for 30 s. A link that stays one-way for longer is taken as it is.
+/// The longest wait for the others' calls. DNS caches keep an old address for 30 s; a longer one-way link is accepted.
 const CALLERS_WAIT_MAX: Duration = Duration::from_secs(45);
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How far a member is with its first calls.
+/// How far a starting member is from being ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Readiness {
     /// It has not caught up yet.
@@ -36,8 +36,8 @@ impl Membership {
         Some(format!("waiting until these members can call this one: {missing}"))
     }
 
-    /// True if too many voters are down or without a leader for the others to serve. Silence and a refused certificate
-    /// prove nothing: this member may be the one that is cut off.
+    /// True if the others cannot be serving, because too many voters are down or have no leader. Silence and a refused
+    /// certificate prove nothing: this member may be the one that is cut off.
     pub(super) fn is_quorum_missing(&self) -> bool {
         let view = self.view();
         let may_have_leader = |id| match self.peers.health_of(id) {
@@ -47,7 +47,7 @@ impl Membership {
         !self.can_reach_leader() && !view.table.majority(may_have_leader)
     }
 
-    /// Call this when the member has caught up. In a healthy cluster it is ready afterwards.
+    /// Waits up to an election timeout for readiness. Call this once the member has caught up.
     pub(super) async fn become_ready(&self) {
         self.readiness.send_replace(Readiness::AwaitsCallers);
         let mut readiness = self.readiness.subscribe();
@@ -55,7 +55,7 @@ impl Membership {
     }
 
     pub(super) async fn await_callers(self: Arc<Self>) {
-        // The table may be old until the member has caught up, which wrong URLs can prevent.
+        // Check the URLs once the table is current, or after a timeout: wrong URLs can prevent catching up.
         let mut readiness = self.readiness.subscribe();
         let mut caught_up = async || drop(readiness.wait_for(|now| *now != Readiness::Starting).await);
         drop(timeout(2 * self.peers.silence_timeout(), caught_up()).await);
@@ -78,7 +78,7 @@ impl Membership {
         let table = self.view().table;
         let has_tls =
             |id| table.members.get(&id).is_some_and(|row| row.peer_urls.iter().all(|url| url.starts_with("https")));
-        // During a switch to TLS, a member without certificates will not call however long this one waits.
+        // Do not wait for a member without TLS: during a switch to TLS, it has no certificate to call with.
         let is_able = |id: &MemberId| has_tls(*id) || !has_tls(self.id());
         let missing = table.voters().filter(|id| self.peers.is_one_way(*id)).filter(is_able);
         missing.map(|id| self.peers.label(id)).reduce(|all, next| format!("{all}, {next}"))

@@ -1,4 +1,4 @@
-//! The raise of the revision with which a recovery ends, before the server serves.
+//! Raises the revision at the end of a recovery, before the server serves.
 
 use storage::{Error, Keyspace, RecoveredState, Revision};
 use tracing::info;
@@ -21,11 +21,11 @@ pub(super) async fn finish_recovery(keyspace: &Keyspace) -> Result<(), StartErro
     Ok(())
 }
 
-/// The same for a single node, which also raises it for `--force-new-cluster`. A crash may repeat that raise.
+/// Like `finish_recovery`, for a single node. It also raises for `--force-new-cluster`; a crash may repeat that.
 pub(super) async fn finish_single_recovery(node: &SingleNode) -> Result<(), StartError> {
     let keyspace = &node.keyspace;
     match &node.dir {
-        // It gives out no revision, and its data must stay readable.
+        // A read-only store assigns no revisions, and a raise would compact the ones that it has.
         _ if keyspace.server().is_read_only() => Ok(()),
         Some(dir) if is_force_begun(dir)? => {
             report(blocking(keyspace, |keyspace| keyspace.server().force_raise()).await?.await?);

@@ -1,4 +1,4 @@
-//! Renews a lease through the leader. For a living lease, that waits for no disk and no `apply` on any member.
+//! Renews a lease through the leader. For a live lease, that waits for no disk and no `apply` on any member.
 //!
 //! `cluster::guards::renewal` chooses whom to ask. The member that renewed last counts as slow after two heartbeats. The
 //! client's stream stays open meanwhile, and the answer has the revision of the client's own member.
@@ -19,14 +19,14 @@ use tonic::Status;
 use super::membership::Membership;
 use crate::protocol::{PeerAnswer, PeerQuestion, Renewal};
 
-/// A check of rights reads the lease's keys. On a hung disk, the retries must not take all blocking threads.
+/// Limits the permission checks, which read a lease's keys. On a hung disk, retries must not use up all threads.
 static CHECKS: Semaphore = Semaphore::const_new(4);
 
 impl Membership {
     /// Asks until a member renews, and returns the TTL; 0 if there is no such lease.
     ///
-    /// A leader gives no reason for a refusal. So `authorized_here` joins in after a refusal of the likely leader. It
-    /// catches up, and checks the caller's rights itself.
+    /// A leader gives no reason for a refusal. So once the likely leader has refused, `authorized_here` runs too. That
+    /// future catches up, and checks the caller's permissions on this member.
     pub(super) async fn renew_anywhere(
         &self,
         caller: Caller,
@@ -34,7 +34,7 @@ impl Membership {
         authorized_here: impl Future<Output = Result<i64, Status>>,
     ) -> Result<i64, Status> {
         let heartbeat = self.peers.settings.heartbeat;
-        // This member may have acknowledged the revocation of the lease or of a right, which the leader has yet to apply.
+        // This member may have applied the revocation of the lease or of a permission before the leader has.
         let is_refused_here = matches!(self.keyspace.lease_time_to_live(id, false), Ok(None))
             || matches!(timeout(heartbeat, self.check_renewal(&caller, id)).await, Ok(None));
         let question_for = |member| {
@@ -105,7 +105,7 @@ impl Membership {
         self.standing().leader.is_some() || self.with_health_table(|table| table.does_another_serve())
     }
 
-    /// The leader's side. If the renewal has had to catch up, the second check sees the lease's keys.
+    /// Renews a lease as the leader. It checks permissions before and after, as a catch-up can attach more keys.
     pub(super) async fn renew_for(&self, caller: Caller, id: LeaseId) -> Option<i64> {
         if !self.leads() && !self.is_in_grace_period() {
             return None;
@@ -120,7 +120,7 @@ impl Membership {
         self.check_renewal(&caller, id).await.map(|()| ttl)
     }
 
-    /// The same after all acknowledged writes.
+    /// Like `renew_for`, but the answer reflects all acknowledged writes, and has a revision.
     pub(super) async fn catch_up_and_renew_for(&self, caller: Caller, id: LeaseId) -> Option<Renewal> {
         let ttl = self.renew_for(caller.clone(), id).await?;
         self.keyspace.replica().caught_up().await.ok()?;

@@ -19,7 +19,7 @@ use rpc_state::metrics::build;
 #[derive(Clone, Debug)]
 pub enum Presence {
     Told(MemberCondition),
-    /// `since` counts from the first failed probe of this member.
+    /// The member does not answer. `since` is the time since its first failed probe.
     Silent {
         why: String,
         since: Duration,
@@ -32,7 +32,7 @@ pub enum Presence {
 #[derive(Clone, Debug)]
 pub struct Attendee {
     pub id: MemberId,
-    /// Its id in hex, if it has published no name.
+    /// Its name, or its id in hex if it has published none.
     pub name: String,
     /// Its client URLs, or else its peer URLs.
     pub urls: Vec<String>,
@@ -41,9 +41,9 @@ pub struct Attendee {
     /// True for the member that asks.
     pub is_here: bool,
     pub presence: Presence,
-    /// Whether a member of a cluster has `--backup-to`, if it has told.
+    /// Whether the member has `--backup-to`; `None` for a single node, and if the member has not reported it.
     pub has_backup: Option<bool>,
-    /// `None` for a single node, and unless the member has told it.
+    /// `None` for a single node, and if the member has not reported it.
     pub profile: Option<MemberProfile>,
 }
 
@@ -73,7 +73,7 @@ impl MemberProfile {
 }
 
 impl MemberCertificate {
-    /// For each file, the first of some sorted certificates.
+    /// For each file, the certificate that expires first. `sorted` must be sorted by expiry.
     pub fn earliest_of(sorted: &[CertificateExpiry]) -> Vec<MemberCertificate> {
         let mut earliest = BTreeMap::new();
         for expiry in sorted {
@@ -89,7 +89,7 @@ impl MemberCertificate {
 }
 
 impl Node {
-    /// All members, by name. A member that hangs delays the answer only until its probes have failed too.
+    /// Asks all members, and sorts them by name. A hanging member delays the answer only until its probes fail too.
     pub async fn roll_call(&self) -> Vec<Attendee> {
         let here = self.keyspace().status().member;
         let leader = self.standing().leader;

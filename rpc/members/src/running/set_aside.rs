@@ -16,12 +16,12 @@ pub struct SetAsideFolder {
     pub path: PathBuf,
     /// The size of its files.
     pub bytes: u64,
-    /// When the last of them was written.
+    /// When its newest file was written.
     pub written: SystemTime,
 }
 
 impl Node {
-    /// The folders of this server. Blocks.
+    /// Lists the set-aside folders of this server. Blocks.
     pub fn set_aside_folders(&self) -> io::Result<Vec<SetAsideFolder>> {
         match self {
             Node::Single(single) => single.dir.as_deref().map_or(Ok(Vec::new()), list),
@@ -30,7 +30,7 @@ impl Node {
     }
 }
 
-/// Includes the `--wal-dir` of a migrated etcd, which stays where it was.
+/// Lists the set-aside folders of `dir`, and the `--wal-dir` of a migrated etcd, which stays where it was.
 pub(super) fn list(dir: &Path) -> io::Result<Vec<SetAsideFolder>> {
     let etcd_wal = MarkerFile(Entry::EtcdWalDir).read(dir).map_err(io::Error::other)?;
     let etcd_wal = etcd_wal.map(|path| PathBuf::from(path.trim_end()));
@@ -41,7 +41,7 @@ pub(super) fn list(dir: &Path) -> io::Result<Vec<SetAsideFolder>> {
         match folder.add_files(&path) {
             Ok(()) if folder.bytes == 0 => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound && !path.exists() => {}
-            // A folder that cannot be read may have values all the same.
+            // List an unreadable folder too, because it may still contain values.
             Ok(()) | Err(_) => folders.push(folder),
         }
     }
@@ -49,7 +49,7 @@ pub(super) fn list(dir: &Path) -> io::Result<Vec<SetAsideFolder>> {
 }
 
 impl SetAsideFolder {
-    /// Follows no link within the folder.
+    /// Adds up the files below `folder`, without following symbolic links.
     fn add_files(&mut self, folder: &Path) -> io::Result<()> {
         for entry in fs::read_dir(folder)? {
             let entry = entry?;

@@ -1,4 +1,4 @@
-//! Compares this member's state with the others': at the start, every few seconds, and when a frame raises doubt.
+//! Compares this member's state with the others': at the start, every few seconds, and when a frame reveals divergence.
 //!
 //! One round covers the *fingerprint*, a short summary of the state after one frame: the log's digest, the revisions,
 //! all leases, users and roles. It also covers the changes since the last round, and a sample of the stored keys. The
@@ -6,8 +6,8 @@
 //!
 //! The sample has 256 keys, or about 256 KiB.
 //!
-//! A member that has applied more than the quorum has committed ends. It learns that commit by a linearizable read,
-//! so a quorum confirms the leader after the question. A deposed leader or a late answer thus ends no member.
+//! A member stops if it has applied more than the quorum has committed. It learns the commit index by a linearizable
+//! read, so a quorum confirms the leader after the question. A deposed leader or a late answer thus stops no member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ use crate::protocol::{PeerAnswer, PeerQuestion, SMALL_BYTES, StateAnswer, StateQ
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
 /// A round covers the changes of at most so many frames: half of those that a keyspace remembers.
 const FRAMES_MAX: u64 = 8192;
-/// A longer key is cut in the question, which must fit a small packet.
+/// A longer key is truncated in the question, which must fit into `SMALL_BYTES`.
 const KEY_BYTES_MAX: usize = SMALL_BYTES / 2;
 static SAMPLING: Semaphore = Semaphore::const_new(2);
 
@@ -52,7 +52,7 @@ impl StateAnswer {
     }
 }
 
-/// Where the next round goes on.
+/// The position and the key at which the next round continues.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     position: Option<Position>,
@@ -63,14 +63,14 @@ impl Membership {
     pub(crate) async fn compare_states(self: Arc<Self>) {
         let mut progress = Progress::default();
         loop {
-            // A wrong member writes many frames in a row, and one round decides about them all.
+            // Pause first. A diverged member writes many suspicious frames in a row, and one round covers them all.
             sleep(self.peers.settings.heartbeat).await;
             drop(timeout(ROUND_INTERVAL, self.keyspace.replica().divergence_seen()).await);
             self.compare_state(&mut progress).await;
         }
     }
 
-    /// Repeats the round while a change of the members keeps it from deciding: a member that differs must not serve.
+    /// Compares once, and again while a membership change prevents a verdict: a member that differs must not serve.
     pub(super) async fn compare_state_at_start(&self) -> Verdict {
         loop {
             let table = self.view().table;
@@ -121,8 +121,8 @@ impl Membership {
         verdict
     }
 
-    /// Acts on the verdict about `subject`. A member that is outvoted fetches a snapshot from another, and replays its
-    /// own log on that. If it is then outvoted again, that log is wrong.
+    /// Acts on the verdict about `subject`. A member that differs from the quorum fetches a snapshot, and replays its
+    /// own log on top. If it then differs again, that log is wrong.
     pub(super) async fn act_on_verdict(&self, verdict: Verdict, subject: &str) {
         if verdict != Verdict::Unknown {
             self.peers.metrics.peers.set_differs(verdict != Verdict::Sound);
@@ -146,8 +146,8 @@ impl Membership {
         }
     }
 
-    /// True if the quorum has not committed a position that is applied here, so that none of its members can answer for
-    /// it. That quorum has lost writes, and Raft does not notice if it has used their term again.
+    /// True if this member has applied a position that the quorum has not committed, so that nobody can compare it. The
+    /// quorum has then lost writes. Raft does not notice that if the quorum has reused their term.
     async fn is_beyond_commit(&self, applied: Position) -> bool {
         let committed = timeout(2 * self.peers.settings.election, self.handle.read_index()).await;
         matches!(committed, Ok(Ok(committed)) if committed < applied)
@@ -169,13 +169,13 @@ impl Membership {
         self.read_state(question).await.map(|(answer, _)| answer)
     }
 
-    /// This member's answer, and the first key behind its sample.
+    /// This member's answer, and the first key after its sample.
     async fn read_state(&self, question: StateQuestion) -> Option<(StateAnswer, Option<Key>)> {
         let fingerprint = self.keyspace.replica().fingerprint(question.position)?;
         let changes = self.keyspace.replica().changes_sum(question.since, question.position);
         let keyspace = self.keyspace.clone();
         let sample = move || keyspace.replica().sample_keys(question.first_key, fingerprint.revision);
-        // The scrub reports keys that cannot be read.
+        // Ignore a read error here, because the scrub reports unreadable keys.
         let sample = on_own_thread(&SAMPLING, sample).await.ok().and_then(Result::ok);
         let keys = sample.as_ref().map(|sample| sample.checksum);
         Some((StateAnswer { fingerprint, changes, keys }, sample.and_then(|sample| sample.next)))

@@ -1,4 +1,4 @@
-//! The one owner of a running member's background tasks, and of its peer URLs.
+//! Starts and owns a running member's background tasks, and the listener at its peer URLs.
 
 use std::sync::Arc;
 
@@ -14,13 +14,13 @@ use crate::start::remains::{expire_remains, report_diverged};
 use crate::transport::listener::PeerListener;
 use crate::transport::peers::return_questions::Answerer;
 
-/// They run until the runtime ends. Some end earlier, when their work is done. Blocks.
+/// Starts the tasks. They run until their work is done or the runtime ends. Blocks.
 pub(crate) fn start(member: &Arc<Membership>, fs: &Arc<dyn FileSystem>, sockets: Vec<Listener>) {
     let own = || Arc::clone(member);
     let settings = &member.peers.settings;
     let mut tasks = JoinSet::new();
 
-    // The member owns its peers, so they must not keep it alive.
+    // The member owns `peers`, so a strong reference from `peers` would form a cycle.
     let answering = Arc::downgrade(member);
     member.peers.answerer.get_or_init(|| {
         Answerer(Box::new(move |question| match answering.upgrade() {

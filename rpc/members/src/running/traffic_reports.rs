@@ -24,8 +24,8 @@ pub struct TrafficReport {
     pub id: MemberId,
     /// Empty if the member has never started.
     pub name: String,
-    /// Unfiltered: the member that asks checks a user's rights, since the others may not know the latest ones.
-    /// `None` if the member does not answer.
+    /// The member's traffic; `None` if it does not answer. It is unfiltered: the asking member checks the user's
+    /// permissions, because the others may not have the latest ones.
     pub traffic: Option<Vec<KeyTraffic>>,
 }
 

@@ -1,10 +1,10 @@
 //! When a member admits a watch stream, and when it ends one.
 //!
 //! A stall ends the streams that are open when it begins, so that their clients can resume at another member. A stream
-//! that is opened during the stall stays: its client may have no other endpoint, and must be watching again before the
-//! member applies a compaction that it has missed.
+//! that is opened during the stall stays open. Its client may have no other endpoint, and must be watching again before
+//! the member catches up and applies a compaction.
 //!
-//! A client with a token logs in before it resumes, which it cannot do here. So its stream outlasts a short stall.
+//! A client with a token must log in to resume, which a stalled member refuses. So only a long stall ends its stream.
 
 use cluster::guards::health::Stall;
 use rpc_wire::status;
@@ -34,8 +34,8 @@ impl Membership {
         }
     }
 
-    /// A member with a hung disk learns of no new leader, so the word of the others counts. It never says `no leader`,
-    /// after which etcd's Go client gives its watches up. After the refusal of a stalled member it resumes them.
+    /// Checks for a leader. A stalled member may not learn of a new one, so it relies on the others' reports. It never
+    /// answers `no leader`: etcd's Go client gives its watches up then, but resumes them after a stall refusal.
     fn check_leader_for_watch(&self) -> Result<(), Status> {
         match self.stall() {
             Some(stall) if !self.can_reach_leader() => Err(self.stall_refusal(stall)),
@@ -46,7 +46,7 @@ impl Membership {
 
     async fn loss_of_leader(&self) -> Status {
         loop {
-            // That is the longest time that etcd waits, and it outlasts one failed election.
+            // Three election timeouts are the longest time that etcd waits, and outlast one failed election.
             self.leaderless_for(3 * self.peers.settings.election).await;
             if let Err(refusal) = self.check_leader_for_watch() {
                 return refusal;
@@ -66,7 +66,7 @@ impl Membership {
         }
     }
 
-    /// Resolves when a stall begins. A stall that has begun already counts only once the data directory is lost.
+    /// Resolves when the next stall begins. A stall that is already running counts only if the data directory is lost.
     async fn next_stall(&self) -> Stall {
         let mut stalls = self.stall.subscribe();
         let is_lost = || self.keyspace.server().directory_loss().is_some();

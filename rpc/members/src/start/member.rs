@@ -1,4 +1,4 @@
-//! The start of a member: its directory, raft, its keyspace and its peer URLs; and the way back to a single node.
+//! Starts a member: its directory, Raft, keyspace and peer URLs. Also turns a member back into a single node.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -51,7 +51,7 @@ pub(crate) fn lock(
     metrics.peers.begin_as_member();
     metrics.peers.set_role(Role::Starting);
 
-    // The lock rewrites the directory of a single node, and upgrades an old one. A refused start must change nothing.
+    // Check the flags before locking, which converts or upgrades the directory. A refused start must change nothing.
     if state.contents == Contents::Single {
         check_alone(settings)?;
         check_peer_urls(settings)?;
@@ -64,8 +64,8 @@ pub(crate) fn lock(
     report_upgrades(directory.upgrades());
     progress.enter(StartStage::Replaying);
 
-    // Fail at a port in use before anything is bootstrapped or a certificate is created. Then close the port again:
-    // other members would wait at a port that is not served yet.
+    // Fail early if a port is in use, before anything is bootstrapped or a certificate is created. Then close the port
+    // again: other members would hang on a port that is not served yet.
     drop(bind(settings)?);
     if !settings.has_mutual_tls() {
         warn!("peer URLs without mutual TLS: everybody who reaches them can read and write everything");
@@ -77,7 +77,7 @@ pub(crate) fn lock(
 
     let mut records = OpenRecords::open_beside_corruption(directory, defect.filter(|defect| !defect.needs_new_id()))?;
     check_owner(&records, settings)?;
-    // The first comparison after the resync clears it.
+    // The first comparison after the resync clears this metric.
     let was_outvoted = records.store.awaits_state();
     metrics.peers.set_differs(was_outvoted);
     if records.directory.is_member() {
@@ -173,7 +173,7 @@ fn check_owner(records: &OpenRecords, settings: &MemberSettings) -> Result<(), S
     Ok(())
 }
 
-/// Every reason why the peer URLs cannot be served that can be known without the directory.
+/// Checks everything about serving the peer URLs that does not need the directory.
 fn check_peer_urls(settings: &MemberSettings) -> Result<(), StartError> {
     if let Some(tls) = &settings.tls {
         tls.check().map_err(StartError::Refused)?;
@@ -186,7 +186,7 @@ fn bind(settings: &MemberSettings) -> Result<Vec<edge::Listener>, StartError> {
     Handle::current().block_on(edge::bind(&settings.listen)).map_err(StartError::Refused)
 }
 
-/// Turns the last member of a cluster into a single node; with `--force-new-cluster` any member. Blocks.
+/// Turns the last member of a cluster, or with `--force-new-cluster` any member, into a single node. Blocks.
 pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>) -> Result<(), StartError> {
     let directory = MemberDirectory::lock(&opening.dir, opening.options.clone(), &opening.environment)?;
     report_upgrades(directory.upgrades());

@@ -1,6 +1,6 @@
-//! Removes what a start has made in a directory without data, once no cluster takes that server.
+//! Removes the files that a start has created in a directory without data, if no cluster accepts the server.
 //!
-//! A member prepares its directory before it asks the others. Those files must hinder no restore, and no etcd.
+//! A member prepares its directory before it asks the others. Those files must not block a later restore, or an etcd.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use storage::fs::FileSystem;
 use storage::wal::LocalWal;
 use tracing::{info, warn};
 
-/// What a preparation makes. The guards go before the identity: alone, they would stop the next start.
+/// The entries that a start creates, in the order of removal. Guards without an identity would stop the next start.
 const PREPARED: [Entry; 7] =
     [Entry::SnapGuard, Entry::WalFolder, Entry::EtcdMember, Entry::Raft, Entry::Ballast, Entry::Identity, Entry::Lock];
 
@@ -27,7 +27,7 @@ impl NewEntries {
             let names = match fs.list(folder) {
                 Ok(names) => names,
                 Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-                // Nothing is known to be missing there.
+                // If the folder cannot be listed, no entry in it counts as new.
                 Err(_) => continue,
             };
             // Some file systems ignore the case.
@@ -38,8 +38,8 @@ impl NewEntries {
         NewEntries { data_dir: data_dir.to_owned(), missing }
     }
 
-    /// Does nothing if the directory is in use, or has got data meanwhile: a start may wait for hours, while an
-    /// operator puts a store back.
+    /// Removes the new entries. Does nothing if the directory is in use, or has got data meanwhile: a start may wait
+    /// for hours, while an operator puts a store back.
     pub(super) fn remove(self, fs: &dyn FileSystem) {
         let dir = locate(fs, &self.data_dir);
         let has_no_data = || inspect(fs, &self.data_dir).contents == Contents::Creating;
@@ -55,13 +55,13 @@ impl NewEntries {
         if self.missing.contains(&fixtures) {
             drop(fs.remove_tree(&fixtures));
         }
-        // The folder may be a mount point. Its segments are new: a start makes no identity beside a WAL.
+        // Empty the folder, which may be a mount point. Its segments are new: no identity is created beside an old WAL.
         let wal = Entry::Raft.path(&dir);
         for segment in fs.list(&wal).unwrap_or_default().iter().filter(|name| LocalWal::owns_file(name)) {
             drop(fs.remove(&wal.join(segment)));
         }
 
-        // A folder goes only if it is empty.
+        // A folder is removed only if it is empty.
         let paths = PREPARED.map(|entry| entry.path(&dir)).into_iter().chain([dir.clone()]);
         for path in paths.filter(|path| self.missing.contains(path)) {
             drop(fs.remove(&path).or_else(|_| fs.remove_dir(&path)));

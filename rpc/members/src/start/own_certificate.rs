@@ -28,7 +28,7 @@ use crate::start_error::StartError;
 const MARKER: MarkerFile = MarkerFile(Entry::PeersChecked);
 const SETTLED: &str = "A start need not check this member's certificate.\n";
 
-/// For a start that has found the files of a member in `dir`. Blocks; needs a runtime.
+/// Checks the certificate of an existing member, unless the marker file says not to. Blocks; needs a runtime.
 pub(super) fn check_once(settings: &MemberSettings, records: &OpenRecords, dir: &Path) -> Result<(), StartError> {
     let marker = MARKER.read(dir)?;
     if marker.as_deref().is_some_and(|text| !text.is_empty()) || settings.force_new_cluster {
@@ -56,7 +56,7 @@ pub(super) fn check_once(settings: &MemberSettings, records: &OpenRecords, dir: 
     Ok(())
 }
 
-/// Spares later starts the check, so that they do not depend on DNS. Blocks. A full disk must not stop the member.
+/// Writes the marker, so that later starts skip the check and its DNS lookups. Blocks. A failure is only logged.
 pub(super) fn mark_checked(dir: &Path) {
     if matches!(MARKER.read(dir), Ok(Some(text)) if !text.is_empty()) {
         return;
@@ -66,18 +66,18 @@ pub(super) fn mark_checked(dir: &Path) {
     }
 }
 
-/// A restore calls this too. The check can err, and must not delay a recovery, which has no quorum to lose.
+/// Writes the marker. A restore does so too: the check can be wrong, and must not delay a recovery.
 pub(super) fn write_marker(fs: &dyn FileSystem, dir: &Path) -> Result<(), Error> {
     let path = MARKER.path(&locate(fs, dir));
     write_atomic(fs, &path, SETTLED.as_bytes()).map_err(|error| Error::io(format!("write {}", path.display()), &error))
 }
 
-/// False behind a NAT, where a member advertises an address that it does not have. Blocks, and sends nothing.
+/// True if this machine has the host's address, which is false behind a NAT. Blocks, and sends nothing.
 fn is_this_machine(host: &str) -> bool {
     UdpSocket::bind((host, 0)).is_ok()
 }
 
-/// `None` for a URL without TLS.
+/// The host that a certificate must name for this URL; `None` for a URL without TLS.
 fn tls_host(url: &str) -> Option<&str> {
     let url = MemberUrl::parse(url)?;
     if url.scheme == "https" { Some(certified_host(host_name(url.address))) } else { None }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-/// What a start is doing. The text follows "the server".
+/// What a start is doing. Its `Display` text completes a sentence that begins with "the server".
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum StartStage {
     /// Nothing is known about the directory yet, and it may be another process's.
@@ -16,12 +16,12 @@ pub enum StartStage {
     Importing,
     /// `--restore-if-missing` reads the bucket.
     Restoring,
-    /// A new directory waits whether a cluster calls at its peer URLs.
+    /// A new directory listens for calls from a cluster at its peer URLs.
     AwaitingCallers,
     Inquiring,
     /// `--rejoin` waits, for this reason.
     AwaitingMemberEntry(String),
-    /// A fetch has failed.
+    /// The start pauses before it retries a fetch or a replacement.
     Pausing,
     Copying {
         bytes: u64,
@@ -76,7 +76,7 @@ impl StartProgress {
 
     /// Resolves once the start is not in this stage.
     pub async fn left(&self, stage: StartStage) {
-        // `self` has the sender.
+        // The wait cannot fail, because `self` has the sender.
         drop(self.0.subscribe().wait_for(|report| report.stage != stage).await);
     }
 }

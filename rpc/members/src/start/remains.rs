@@ -1,9 +1,9 @@
-//! The files that a remedy leaves behind, and their end.
+//! Reports and deletes the old files that a replacement or a resync leaves behind.
 //!
-//! Those of a replaced member stay in `replaced/SECONDS/` for a week, or until a put needs their space. They go only
-//! while the other members serve.
-//! They expire because they have old Secrets, and because an image without a shell offers no way to delete them.
-//! Files in `diverged/` may be the last copy of acknowledged writes: they raise an alert, and never expire.
+//! A replaced member's files stay in `replaced/SECONDS/` for a week, or until a put needs their space. They are deleted
+//! only while the other members serve. They expire because they have old Secrets, and because an image without a shell
+//! offers no way to delete them. Files in `diverged/` may be the last copy of acknowledged writes: they raise an alert,
+//! and never expire.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ static KEPT_LONGER: RareLine = RareLine::new();
 pub(super) fn set_aside(fs: &dyn FileSystem, dir: &Path) -> Result<(), Error> {
     let folder = Replacement::of(fs, dir).set_aside(seconds_now());
     let folder = folder.map_err(|error| Error::io(format!("move the files of {} aside", dir.display()), &error))?;
-    // `report_diverged` names the other folders.
+    // A folder in `diverged/` is logged by `report_diverged` instead.
     if folder.starts_with(Entry::Replaced.path(dir)) {
         warn!(
             path = %folder.display(),
@@ -90,10 +90,10 @@ pub(crate) async fn expire_remains(fs: Arc<dyn FileSystem>, member: Arc<Membersh
     }
 }
 
-/// Resolves, with the reason, when a folder is to go.
+/// Resolves, with the reason, when a folder is to be deleted.
 async fn await_end(member: &Membership, files: &ReplacedFiles) -> &'static str {
     loop {
-        // A member is published after the comparison of its state, and has no clients before.
+        // A member is published only after its state was compared, and it has no clients before that.
         let is_published = member.peers.own.is_published_in(&member.view().table);
         let is_corrupt = member.keyspace.status().alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt);
         let may_go = is_published && !is_corrupt && member.with_health_table(|table| table.do_others_serve());

@@ -15,15 +15,15 @@ use crate::running::node::Node;
 use crate::settings::NodeFlags;
 use crate::start_error::StartError;
 
-/// The longest pause before a remedy that follows another.
+/// The longest pauses before a repeated snapshot fetch, and before a repeated replacement.
 const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(30);
 const REPLACEMENT_PAUSE_MAX: Duration = Duration::from_secs(300);
 
-/// It travels in the environment.
+/// Why a member has restarted itself. It reaches the new process in an environment variable.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RestartOrder {
     pub defect: Defect,
-    /// One line.
+    /// The reason, in one line.
     pub reason: String,
     /// True if the directory may have writes that its cluster lacks.
     #[serde(default)]
@@ -51,7 +51,8 @@ impl RestartOrder {
         serde_json::json!(self).to_string()
     }
 
-    /// None at first, then doubling: a disk that corrupts each snapshot must not keep the cluster busy.
+    /// The pause before the remedy. It doubles, so that a disk that corrupts each snapshot cannot keep the cluster
+    /// busy.
     pub(super) fn pause(&self, election: Duration) -> Duration {
         let longest = if self.defect.needs_new_id() { REPLACEMENT_PAUSE_MAX } else { SNAPSHOT_PAUSE_MAX };
         match self.restarts {
@@ -62,7 +63,7 @@ impl RestartOrder {
 }
 
 impl NodeFlags {
-    /// The restart that can heal this end of a start, or of a `node`. A new id needs `--rejoin`.
+    /// The restart that can repair the failure `end` of a start or of a running `node`. A new id needs `--rejoin`.
     pub fn remedy(&self, dir: &Path, end: &StartError, node: Option<&Node>) -> Option<RestartOrder> {
         let member = node.and_then(|node| if let Node::Member(member) = node { Some(member) } else { None });
         let has_others = member.is_some_and(|member| !member.others().is_empty());
@@ -88,7 +89,7 @@ impl NodeFlags {
 
         let can_replace =
             || self.member.as_ref().is_ok_and(|settings| settings.start_flags().can_replace(&inspect(&RealFs, dir)));
-        // The operator has said that the other members are gone.
+        // With `--force-new-cluster`, the operator says that no other member can send a snapshot.
         let is_forced = || {
             self.member.as_ref().is_ok_and(|settings| settings.force_new_cluster)
                 && MarkerFile(Entry::Forced).read(dir) == Ok(None)

@@ -13,14 +13,13 @@ use storage::{Clock, MemberId};
 /// A clock whose time of day is the median of this machine's and the other members'.
 ///
 /// Of two middle values it takes the earlier one. The time of kept history goes back only if the later one is behind it
-/// too, so a late clock does no harm. A member that has a leader has been greeted, so it knows a second clock before it
-/// writes its first frame.
+/// too, so a slow clock does no harm. A member with a leader has received a peer's time, so it knows a second clock
+/// before it writes its first frame.
 #[derive(Debug)]
 pub(crate) struct ClusterClock {
     own: Arc<dyn Clock>,
     readings: Mutex<BTreeMap<MemberId, ClockReading>>,
-    /// True until a second clock is known, or none is to be expected. The time is 0 meanwhile, so no kept history
-    /// expires.
+    /// True while this member waits to learn a second clock. The time is 0 meanwhile, so no kept history expires.
     is_unconfirmed: AtomicBool,
 }
 
@@ -28,13 +27,13 @@ pub(crate) struct ClusterClock {
 #[derive(Clone, Copy, Debug)]
 struct ClockReading {
     wall_ms: u64,
-    /// The monotonic time here at which it arrived. The delay on the way makes a reading late, never early.
+    /// The local monotonic time at which the reading arrived. The network delay makes a reading late, never early.
     at: Duration,
     /// False if that delay is long or unknown.
     is_prompt: bool,
 }
 
-/// An older reading cannot set the time of kept history back.
+/// A reading that is older than this cannot set the time of kept history back.
 const FRESH: Duration = Duration::from_secs(3);
 
 impl ClusterClock {
@@ -42,7 +41,7 @@ impl ClusterClock {
         ClusterClock { own, readings: Mutex::default(), is_unconfirmed: AtomicBool::new(false) }
     }
 
-    /// Distrusts the own clock until that of another member is known.
+    /// Distrusts this machine's clock until another member's is known.
     pub(crate) fn await_second_clock(&self) {
         self.is_unconfirmed.store(true, Ordering::Relaxed);
     }
@@ -53,7 +52,7 @@ impl ClusterClock {
         self.is_unconfirmed.store(false, Ordering::Relaxed);
     }
 
-    /// The same for a reading that may be seconds late. It serves only until there is a better one.
+    /// Like `learn`, for a reading that may be seconds late. It never replaces a prompt reading.
     pub(crate) fn learn_roughly(&self, member: MemberId, wall_ms: u64) {
         let mut readings = self.readings.lock();
         if readings.get(&member).is_none_or(|known| !known.is_prompt) {
@@ -79,7 +78,7 @@ impl ClusterClock {
         own_ms.wrapping_sub(lower_median(clocks)).cast_signed()
     }
 
-    /// `adjust` gets each reading with the time that it gives now, and returns the time to count.
+    /// Lists all clocks. `adjust` gets each other member's reading and current time, and returns the time to list.
     fn clocks_with(&self, own_ms: u64, adjust: impl Fn(&ClockReading, u64) -> u64) -> Vec<u64> {
         let now = self.own.monotonic();
         let advanced = |reading: &ClockReading| {

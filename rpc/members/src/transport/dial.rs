@@ -35,12 +35,12 @@ pub(super) struct PeerAddress {
     url: String,
     authority: Authority,
     trust: PeerTrust,
-    /// The election timeout, and a second at least.
+    /// The unit of all timeouts: the election timeout, but at least a second.
     pub(super) timeout_unit: Duration,
 }
 
 impl PeerAddress {
-    /// The error is one line.
+    /// Parses a peer URL. The error is a one-line message.
     pub(super) fn new(url: &str, trust: &PeerTrust, election: Duration) -> Result<PeerAddress, String> {
         let with_host = if socket_path(url).is_some() { "http://localhost" } else { url };
         let uri = with_host.parse::<Uri>().map_err(|error| error.to_string())?;
@@ -50,7 +50,7 @@ impl PeerAddress {
         Ok(PeerAddress { url: url.to_owned(), authority, trust: trust.clone(), timeout_unit })
     }
 
-    /// `connect` encrypts; to the libraries above it the connection is an ordinary one.
+    /// The URI always has the scheme `http`: `connect` does the TLS, and the HTTP libraries see a plain connection.
     pub(super) fn request_uri(&self) -> Uri {
         let uri = Uri::builder().scheme(Scheme::HTTP).authority(self.authority.clone()).path_and_query(PATH);
         uri.build().expect("each part is valid")
@@ -83,8 +83,8 @@ fn socket_path(url: &str) -> Option<&str> {
     url.strip_prefix("unix://").or_else(|| url.strip_prefix("unix:"))
 }
 
-/// A connection that is made when it is needed, and again after it broke. A silent one breaks after three election
-/// timeouts: TCP alone would take minutes to find a healed network. Errors are one line.
+/// A channel that connects when needed, and reconnects after a failure. It drops a silent connection after three
+/// election timeouts (61 for entries): TCP alone would take minutes to find a healed network. Errors are one line.
 pub fn channel(url: &str, trust: &PeerTrust, election: Duration, lane: Lane) -> Result<Channel, String> {
     let address = PeerAddress::new(url, trust, election)?;
     let endpoint = Endpoint::from(address.request_uri())
@@ -98,7 +98,7 @@ pub fn channel(url: &str, trust: &PeerTrust, election: Duration, lane: Lane) -> 
     })))
 }
 
-/// `limit` does not count the lookup of the name.
+/// Opens a TCP connection within `limit`, not counting the DNS lookup.
 pub(super) async fn open(uri: &Uri, source: Option<IpAddr>, limit: Duration) -> io::Result<TcpStream> {
     edge::connect(host(uri), uri.port_u16().ok_or_else(|| io::Error::other("its URL has no port"))?, source, limit)
         .await
@@ -108,7 +108,7 @@ pub(super) fn host(uri: &Uri) -> &str {
     uri.host().unwrap_or_default().trim_matches(['[', ']'])
 }
 
-/// A connection is dead when its signs of life stay away for so long. Unlike pings, they never wait behind other data.
+/// A connection is dead if no keep-alive arrives for this long. Unlike pings, those never wait behind other data.
 pub(crate) fn silence_max(settings: &MemberSettings) -> Duration {
     6 * settings.election.max(Duration::from_secs(1))
 }

@@ -1,6 +1,6 @@
 //! Why a call to another member has failed.
 
-/// Each case is one line, in which "it" is the other member.
+/// Why a call has failed. Each message is one line, in which "it" is the other member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
     #[error("it refuses this member's certificate ({0}); check --peer-cert-file, and see its log")]
@@ -20,8 +20,8 @@ pub enum DialError {
 }
 
 impl DialError {
-    /// TLS 1.3 refuses a caller's certificate after the handshake. The HTTP/2 library keeps only the text of an I/O
-    /// error, and often not even that, so this file alone reads the text.
+    /// Classifies a transport error by its text; no other file does so. TLS 1.3 refuses a caller's certificate only
+    /// after the handshake, and the HTTP/2 library keeps at most the text of that I/O error.
     pub(super) fn of_transport(error: &dyn std::error::Error) -> DialError {
         let cause = crate::protocol::first_cause(error);
         let is_closed = |text: &&str| cause.to_lowercase().contains(text);
@@ -39,15 +39,15 @@ impl DialError {
         matches!(self, DialError::Other(cause) if cause.contains("Connection refused"))
     }
 
-    /// True if the operator has shut out the certificate that the member serves with.
+    /// True if the other member's serving certificate is revoked or not allowed.
     pub(super) fn is_certificate_barred(&self) -> bool {
         let is_barred =
             |cause: &str| ["it is revoked", "is not among those allowed"].iter().any(|text| cause.contains(text));
         matches!(self, DialError::Other(cause) if is_barred(cause))
     }
 
-    /// False if an earlier failure has said the same, or more: a refused certificate shows with its reason or without,
-    /// by chance.
+    /// True if this failure says more than an earlier one. A refused certificate appears at random with or without its
+    /// reason, so the form without it adds nothing.
     pub(super) fn adds_to(&self, earlier: &DialError) -> bool {
         self != earlier && !matches!((self, earlier), (DialError::ClosedUnanswered, DialError::CertificateRefused(_)))
     }
@@ -55,7 +55,7 @@ impl DialError {
 
 impl From<String> for DialError {
     fn from(line: String) -> DialError {
-        // An open connection ends so at each restart, which is no reason to suspect a certificate.
+        // Every restart of a peer ends its open connections this way, so do not suspect a certificate.
         if line.contains("close_notify") {
             return DialError::Other("it closed the connection".to_owned());
         }

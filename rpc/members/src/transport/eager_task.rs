@@ -1,7 +1,7 @@
 //! Runs the task of one connection on the thread that gives it work.
 //!
-//! A message that raft queues for a task of the runtime wakes two of its threads, which takes longer than writing the
-//! message to the socket. So the sender polls the connection itself. A task of the runtime polls it at all other times.
+//! Handing a message to a runtime task wakes two of the runtime's threads, which takes longer than writing it to the
+//! socket. So the sender polls the connection itself. At all other times, a runtime task polls it.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use rpc_net::edge::PollCycle;
 use tokio::runtime::Handle;
 
-/// How many times wake-ups may extend a turn. The runtime does the rest.
+/// The most times in a row that one thread polls the task. Further wake-ups go to the runtime.
 const ROUNDS_MAX: usize = 4;
 
 /// One task, which any thread may poll. Dropping it ends the task.
@@ -25,12 +25,12 @@ pub(super) struct EagerTask {
     runtime: Handle,
 }
 
-/// Gives the task work, as long as it exists.
+/// A weak handle through which a sender gives the task work and polls it.
 #[derive(Clone, Default)]
 pub(super) struct EagerHandle(Weak<EagerTask>);
 
 impl EagerTask {
-    /// No task yet. Its sockets and timers belong to `runtime`.
+    /// Creates the slot for a task, which `drive` starts. The task's sockets and timers belong to `runtime`.
     pub(super) fn new(runtime: Handle) -> Arc<EagerTask> {
         let turn = Arc::new(PollCycle::default());
         Arc::new(EagerTask { running: Mutex::default(), waker: Waker::from(Arc::clone(&turn)), turn, runtime })

@@ -46,7 +46,7 @@ pub(super) async fn send_all(
     let (response, mut body) = requests.send_request(request, false)?;
     body.send_data(first.into(), false)?;
 
-    // The answer reports each failure of this, with its cause.
+    // Errors of this task are ignored here, because reading the answer reports each of them with its cause.
     let work = async move {
         let writing = write_packets(body, packets).then(|_| pending::<()>());
         tokio::select! {
@@ -107,7 +107,7 @@ fn as_body(mut received: RecvStream) -> Body {
     }))
 }
 
-/// Pings whenever no sign of life has come for `silence`.
+/// Pings whenever no keep-alive has arrived for `silence`.
 async fn ping_in_silence(
     mut pings: PingPong,
     signs: &Notify,

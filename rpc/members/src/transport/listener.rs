@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use crate::protocol::{MEDIA_TYPE, PATH, PeerGreeting, PeerRequest, etcd_call};
 use crate::settings::MemberSettings;
 
-/// How long closing waits for connections. The ports are free at its beginning.
+/// How long `close` waits for open connections. The ports are freed before that wait.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What a server answers at its peer URLs in one phase of its life.
@@ -23,7 +23,7 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// The packets of the answer.
     fn handle(self: Arc<Self>, request: PeerRequest) -> impl Future<Output = Body> + Send;
 
-    /// A running etcd has called, and gets no stream. May block.
+    /// Reports a call from a running etcd, which is then refused with 404. May block.
     fn hear_etcd(&self, _caller: &PeerGreeting) {}
 }
 
@@ -34,7 +34,7 @@ pub struct PeerListener {
 }
 
 impl PeerListener {
-    /// Needs a runtime.
+    /// Starts serving `sockets` with `handler`. Needs a runtime.
     pub fn serve(sockets: Vec<Listener>, settings: &MemberSettings, handler: Arc<impl PeerHandler>) -> Self {
         let called = Arc::clone(&handler);
         let hear_etcd = move |headers: HeaderMap| async move {

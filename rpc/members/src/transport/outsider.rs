@@ -1,4 +1,4 @@
-//! Questions of somebody who is no member.
+//! Questions to members from a caller that is not a member, such as `resize` or a server with `--rejoin`.
 
 use std::time::Duration;
 
@@ -14,18 +14,18 @@ use crate::protocol::{
 };
 use crate::settings::{MemberSettings, PeerTrust};
 
-/// The election timeouts that a question may take. A change includes a call back and a roll call.
+/// The election timeouts that a question or a change may take. A change includes a call back and a roll call.
 const QUESTION_ELECTIONS: u32 = 3;
 const CHANGE_ELECTIONS: u32 = 10;
 
-/// Makes a new connection for each question, so that it finds a name at its present address. Errors are one line.
+/// Asks members. It connects anew for each question, so that it uses a name's current address. Errors are one line.
 #[derive(Clone, Copy)]
 pub(crate) struct Outsider<'a> {
     pub(crate) trust: &'a PeerTrust,
     pub(crate) election: Duration,
-    /// Members of a cluster with another token refuse it.
+    /// The cluster token. Members of a cluster with another token refuse the caller.
     pub(crate) token: Option<&'a str>,
-    /// Only the leader gets it, with a change.
+    /// The login for a membership change. It is sent only to the leader.
     pub(crate) login: Option<&'a Login>,
 }
 
@@ -83,7 +83,7 @@ impl<'a> Outsider<'a> {
         self.ask_who_is_at_as(PeerGreeting::default(), urls).await
     }
 
-    /// The same in the name of a member.
+    /// Like `ask_who_is_at`, but with a member's greeting.
     pub(crate) async fn ask_who_is_at_as(self, greeting: PeerGreeting, urls: &[String]) -> Result<Occupant, String> {
         match self.ask(urls, greeting, &PeerQuestion::Members, QUESTION_ELECTIONS).await? {
             PeerAnswer::Members(report) => Ok(Occupant::Member(report)),

@@ -14,10 +14,10 @@ use crate::settings::PeerTrust;
 const CLUSTER_HEADER: &str = "x-etcd-cluster-id:";
 const HEAD_BYTES_MAX: u64 = 4096;
 
-/// What a peer URL does, from the worst to the best.
+/// What answers at a peer URL, ordered from the worst outcome to the best.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerProbe {
-    /// With the reason.
+    /// Nothing answers, for this reason.
     Silent(String),
     /// One side refuses the other's certificate, for this reason. etcd accepts more algorithms than Sternpost.
     Untrusted(String),
@@ -34,7 +34,7 @@ impl PeerProbe {
             .unwrap_or_else(|error| PeerProbe::Silent(error.to_string()))
     }
 
-    /// A failure after the connection is made. The TLS library has a kind of its own, and the system never gives `Other`.
+    /// Classifies a failure after connecting. TLS errors are `InvalidData` or `Other`, which the OS never returns.
     fn of_tls_failure(error: io::Error) -> io::Result<PeerProbe> {
         match error.kind() {
             ErrorKind::InvalidData | ErrorKind::Other => Ok(PeerProbe::Untrusted(error.to_string())),

@@ -1,4 +1,4 @@
-//! Fetches a snapshot from another member, for a new member and for one that the log has left behind.
+//! Fetches a snapshot from another member, for a new member and for one that cannot catch up from the log.
 
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How often the log shows the progress of a snapshot transfer.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The pause after so many failures in a row: half an election timeout, doubled for each.
+/// The pause after `failures` failures in a row: half an election timeout, doubled for each failure.
 fn pause_after(failures: u32, election: Duration) -> Duration {
     (election / 2).saturating_mul(2_u32.saturating_pow(failures)).min(PAUSE_MAX)
 }
@@ -45,7 +45,7 @@ impl Bootstrap<'_> {
         }
         let time_limit = if self.records.can_go_on()? { Duration::ZERO } else { FETCH_TIMEOUT };
         match self.fetch(self.records.store.table(), &order.heard_urls, time_limit) {
-            // The others may need this member's vote. The leader will say again that it is behind.
+            // Start anyway: the others may need this member's vote. The leader will report again that it is behind.
             Err(StartError::Refused(why)) if self.records.can_go_on()? => warn!("{why}"),
             Err(StartError::Refused(why)) if order.defect == Defect::CorruptFile => {
                 return Err(StartError::Refused(format!(
@@ -58,7 +58,7 @@ impl Bootstrap<'_> {
         Ok(())
     }
 
-    /// Tries until `time_limit` is over, once at least.
+    /// Fetches a snapshot from any other member. It tries at least once, and retries until `time_limit` is over.
     pub(super) fn fetch(
         &self,
         table: MemberTable,
@@ -72,7 +72,7 @@ impl Bootstrap<'_> {
             self.progress.enter(StartStage::Inquiring);
             self.survey(&mut known, heard_urls)?;
             let mut sources = self.inquiry().others(&known.table);
-            // Only the leader can keep the log meanwhile.
+            // Ask the leader first, because only the leader can keep the log during the transfer.
             sources.sort_by_key(|source| Some(source.id) != known.leader);
             let mut reasons = Vec::new();
             for source in &sources {
@@ -97,7 +97,7 @@ impl Bootstrap<'_> {
     }
 
     fn pause(&self, pause: Duration) {
-        // The alert must not wait for a snapshot that may never come.
+        // Set the metric for `diverged/` now: its alert must not wait for a snapshot that may never come.
         if let Ok(folders) = DivergedFiles::of(&RealFs, self.dir).list() {
             self.metrics.peers.set_diverged_folders(folders.len());
         }
@@ -128,7 +128,7 @@ impl Bootstrap<'_> {
         Ok(())
     }
 
-    /// `from` names the source in the log.
+    /// Fetches a snapshot from one URL. `from` is the source's name for log lines.
     fn fetch_from(&self, source: &PeerAddress, from: &str) -> Result<OfOneUrl<()>, StartError> {
         if let Some(lack) = self.lack_of_space(source)? {
             return Ok(Err(lack.into()));
@@ -165,11 +165,10 @@ impl Bootstrap<'_> {
         Ok(received)
     }
 
-    /// Why a member's snapshot would not fit. A transfer that fails at its end loads the sender and the link for
-    /// nothing.
+    /// Why a member's snapshot would not fit on this volume. Checking first avoids a transfer that fails at its end.
     fn lack_of_space(&self, source: &PeerAddress) -> Result<Option<String>, StartError> {
         let reply = self.inquiry().ask(source, &PeerQuestion::StateBytes, self.settings.election)?;
-        // The next question reports a member that does not answer.
+        // If the member does not answer, the caller's next question reports that.
         let Ok(PeerReply { first: PeerAnswer::StateBytes(needed), .. }) = reply else { return Ok(None) };
         let directory = &self.records.directory;
         if directory.room_to_receive()? < needed {
@@ -210,7 +209,7 @@ impl Bootstrap<'_> {
         });
 
         let received = match to.install(point, chunks) {
-            // The installed file needs a little more space than the snapshot has bytes.
+            // Free space for a retry: the installed file needs a little more than the snapshot's size.
             Err(Error::NoSpace) => to.directory.remove_orphaned_values().and(Err(Error::NoSpace)),
             other => other,
         };
@@ -219,7 +218,7 @@ impl Bootstrap<'_> {
     }
 }
 
-/// The next answer that is no sign of life.
+/// The next answer that is not a keep-alive.
 fn next_part(answers: &mut PacketStream) -> OfOneUrl<PeerAnswer> {
     within(FETCH_TIMEOUT, async {
         loop {

@@ -1,4 +1,4 @@
-//! The first start of a directory as a member's: it bootstraps a cluster, joins one, or was a single node's.
+//! The first start of a directory as a member's: it bootstraps a cluster, joins one, or converts a single node.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use crate::transport::dial_error::DialError;
 use crate::transport::peer_probe::PeerProbe;
 use rpc_net::edge::peer_urls::{self, LOOKUP_TIMEOUT};
 
-/// Refuses to convert a single node with the flags of several members.
+/// Refuses to convert a single node if `--initial-cluster` lists several members.
 pub(crate) fn check_alone(settings: &MemberSettings) -> Result<(), StartError> {
     if settings.initial_cluster.len() > 1 {
         return Err(StartError::refused(
@@ -34,7 +34,7 @@ pub(crate) fn check_alone(settings: &MemberSettings) -> Result<(), StartError> {
 }
 
 impl Bootstrap<'_> {
-    /// `begin` gives the directory its ids and the beginning of its log.
+    /// Makes the directory a member's. `begin` chooses its ids, and writes the beginning of its log.
     pub(super) fn become_member(
         &mut self,
         begin: impl FnOnce(&mut Self) -> Result<(), StartError>,
@@ -58,7 +58,7 @@ impl Bootstrap<'_> {
             settings.initial_cluster.values().map(|urls| (settings.initial_member_id(urls), urls.clone()));
         let table = MemberTable::founding(initial_members);
         self.records.own.cluster = cluster_id(table.voters());
-        // The others derive this member's id from the list, so its spelling counts.
+        // Use the URLs as the list spells them, because the others derive this member's id from the list.
         self.records.own.from = settings.initial_member_id(listed_urls(settings)?);
         let mut is_running = false;
         let mut is_led = false;
@@ -67,7 +67,7 @@ impl Bootstrap<'_> {
             // A member that does not answer may start later.
             let reply = self.inquiry().ask(&other, &PeerQuestion::Members, settings.election)?;
             if let Ok(PeerReply { first: PeerAnswer::Refused(PeerRefusal::OtherCluster), .. }) = reply {
-                // A founder with other flags has nothing that a majority with these flags could lose.
+                // Ignore an initial member with other flags if it has no data, and the rest still form a quorum.
                 strays.push(other.id);
                 if !table.majority(|id| !strays.contains(&id)) || !self.inquiry().is_founding_at(&other.url) {
                     return Err(self.other_cluster(&table, &other));
@@ -78,7 +78,7 @@ impl Bootstrap<'_> {
                      data directory, and start it again"
                 );
             }
-            // A directory that has never run loses nothing by believing this.
+            // Believe this unproven refusal, because a directory that has never run has nothing to lose.
             if let Ok(PeerReply { first: PeerAnswer::Refused(PeerRefusal::BothRemoved), .. }) = reply {
                 return Err(Departure::Removed.into());
             }
@@ -87,7 +87,7 @@ impl Bootstrap<'_> {
                 reply,
                 Ok(PeerReply { first: PeerAnswer::Members(ClusterReport { leader: Some(_), .. }), .. })
             );
-            // An etcd ends our call at once, so a silent port is not waited for twice.
+            // Check whether an etcd runs there. An etcd ends our call at once, so skip the check after a timeout.
             let probe = || Handle::current().block_on(PeerProbe::of(&other.url, &settings.trust, settings.election));
             if reply.is_err_and(|why| why != DialError::TimedOut) && probe() == PeerProbe::Etcd {
                 return Err(StartError::CannotJoin(format!(
@@ -99,8 +99,8 @@ impl Bootstrap<'_> {
             }
         }
         // An initial member that starts late may find the backup of its own cluster, which is harmless if that cluster
-        // runs. Remains in its directory are older than that cluster. Beside them it starts only if the others have a
-        // leader without it.
+        // runs. But remains of a store in its directory are older than that cluster. With such remains, the member
+        // starts only if the others have elected a leader without it.
         let is_late = if remains_of_store(&RealFs, self.dir).is_some() { is_led } else { is_running };
         if let Some(why) = settings.bootstrap_refusal.as_ref().filter(|_| !is_late) {
             return Err(StartError::CannotJoin(why.clone()));
@@ -191,7 +191,7 @@ impl Bootstrap<'_> {
         let spelt_alike = table.members.iter().find(|(_, row)| row.peer_urls == *own);
         let resolved = || {
             table.members.iter().find(|(_, row)| {
-                // The name of another member may well not resolve.
+                // Wait for DNS only for this server's own row, because another member's name may not resolve.
                 let time_limit = if Some(&row.peer_urls) == listed { LOOKUP_TIMEOUT } else { Duration::ZERO };
                 peer_urls::are_same(&row.peer_urls, own, time_limit) == Ok(true)
             })

@@ -1,12 +1,13 @@
 //! `--force-new-cluster`: it removes the other members once, and only if their quorum is lost.
 //!
-//! The others may have acknowledged writes that this member lacks, so its revision is raised. That takes two files: Raft's
-//! log loses the other members, and the database file gets its mark. The file `forced` says that a force has begun, so that
-//! after a crash in between the next start adds the mark, with or without the flag.
+//! The others may have acknowledged writes that this member lacks, so its revision is raised. That changes two files:
+//! Raft's log drops the other members, and the database file is marked for the raise. The file `forced` records that
+//! this has begun. So after a crash in between, the next start adds the mark, with or without the flag.
 //!
 //! A single node has no other members, but its directory may be an old copy. So the flag raises its revision once too.
 //!
-//! A spent file `forced` ends with its own id. So in a copy of the directory it does not count, and the flag acts again.
+//! Once used, the flag is *spent*: the file `forced` disables it. That file ends with its own file id. So a copy of the
+//! directory does not match, and the flag works again there.
 
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
@@ -50,7 +51,7 @@ pub(crate) fn is_force_spent(dir: &Path) -> Result<bool, StartError> {
     Ok(true)
 }
 
-/// True for a copy that has kept the times of its files.
+/// True if the file was created after its last write, which reveals a copy that has kept the modification times.
 fn was_created_after_its_last_write(path: &Path) -> bool {
     let lead = || path.metadata().ok().and_then(|file| file.created().ok()?.duration_since(file.modified().ok()?).ok());
     // Some file systems round the time of a write.
@@ -59,7 +60,7 @@ fn was_created_after_its_last_write(path: &Path) -> bool {
 
 /// Refuses if other members answer that are a quorum together with this one.
 ///
-/// The refusal spends the flag. Else a supervisor would repeat the start until the others are away for a moment.
+/// The refusal spends the flag. Otherwise a supervisor would retry until the others happen to be down.
 pub(crate) fn refuse_if_quorum_answers(
     inquiry: &Inquiry<'_>,
     own_table: &MemberTable,
@@ -89,7 +90,7 @@ pub(crate) fn refuse_if_quorum_answers(
     )))
 }
 
-/// Call this before the other members are removed.
+/// Records that a force has begun, and ends the backup's timeline. Call this before the other members are removed.
 pub(crate) fn begin_force(dir: &Path) -> Result<(), StartError> {
     rpc_state::backup::timeline_file::leave_timeline(dir)?;
     Ok(MarkerFile(Entry::Forced).write(dir, BEGUN)?)
@@ -100,14 +101,14 @@ pub(crate) fn is_force_begun(dir: &Path) -> Result<bool, StartError> {
     Ok(MarkerFile(Entry::Forced).read(dir)?.is_some_and(|text| text == BEGUN))
 }
 
-/// Disables the flag until a start lacks it. Silence cannot tell a lost quorum from one that boots.
+/// Disables the flag until a start omits it. A later start could mistake members that are booting for lost ones.
 pub(crate) fn spend_force(dir: &Path) -> Result<(), StartError> {
     MarkerFile(Entry::Forced).write(dir, SPENT)?;
     append_id(&MarkerFile(Entry::Forced).path(dir));
     Ok(())
 }
 
-/// A failure must not stop the start: the flag stays spent, and the next start tries again.
+/// Appends the file's own id to it. A failure is only logged: the flag stays spent, and the next start tries again.
 fn append_id(path: &Path) {
     let append = || {
         let line = format!("{}\n", serde_json::to_string(&FileId::of(path)?)?);
@@ -120,8 +121,8 @@ fn append_id(path: &Path) {
     }
 }
 
-/// Begins a force if the start has `found` a single node's data. Any other directory has nothing left to force, and a
-/// later start must not force it either.
+/// Applies `--force-new-cluster` if the directory was `found` to be a single node's. For any other directory it only
+/// spends the flag: there is nothing to force, and a later start must not force it either.
 pub(crate) fn force_once(dir: &Path, found: &Contents) -> Result<(), StartError> {
     if *found != Contents::Single {
         return spend_force(dir);
@@ -129,13 +130,13 @@ pub(crate) fn force_once(dir: &Path, found: &Contents) -> Result<(), StartError>
     if is_force_spent(dir)? { Ok(()) } else { begin_force(dir) }
 }
 
-/// Lets a later flag take effect again.
+/// Makes a later `--force-new-cluster` take effect again, unless a force is still in progress.
 pub(crate) fn rearm_force(dir: &Path) -> Result<(), StartError> {
     if is_force_begun(dir)? { Ok(()) } else { Ok(MarkerFile(Entry::Forced).remove(dir)?) }
 }
 
-/// Ends a force that has begun, if there is one. If it has removed the other members, the store gets the mark that raises
-/// its revision, and the flag is spent.
+/// Finishes an open force, if there is one. If the force has removed the other members, this marks the store for a
+/// raise of its revision, and spends the flag. Otherwise it forgets the force.
 pub(crate) fn end_force(directory: &MemberDirectory, store: &RaftStore, dir: &Path) -> Result<(), StartError> {
     if !is_force_begun(dir)? {
         return Ok(());

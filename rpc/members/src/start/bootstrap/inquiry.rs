@@ -18,7 +18,7 @@ use crate::start_error::StartError;
 use crate::transport::dial;
 use crate::transport::dial_error::DialError;
 
-/// Asks in the name of one member. Its methods block, and need a runtime.
+/// Sends questions in the name of one member. Its methods block, and need a runtime.
 pub(crate) struct Inquiry<'a> {
     pub(crate) settings: &'a MemberSettings,
     pub(crate) own: &'a PeerGreeting,
@@ -39,7 +39,7 @@ pub(super) struct PeerReply {
     pub(super) rest: PacketStream,
 }
 
-/// The error concerns one URL alone.
+/// A result whose error affects only one URL, so that the caller can try the next.
 pub(super) type OfOneUrl<T> = Result<T, DialError>;
 
 impl PeerReply {
@@ -68,14 +68,14 @@ impl Inquiry<'_> {
         urls.map(|(id, url)| PeerAddress { id, url, table: Rc::clone(&shared) }).collect()
     }
 
-    /// Errors: `Departed` if the other member knows that this one must not run.
+    /// Asks one member. Errors: `Departed` if that member knows that this one must not run.
     pub(super) fn ask(
         &self,
         to: &PeerAddress,
         question: &PeerQuestion,
         time_limit: Duration,
     ) -> Result<OfOneUrl<PeerReply>, StartError> {
-        // A table that only this start has heard of must not make a stranger known.
+        // Send edition 0. A newer table that this start has only heard of must not make the receiver accept it.
         let greeting = PeerGreeting { edition: 0, ..self.own.addressed(to.id, &to.table, &self.settings.token) };
         let reply = self.call(&to.url, greeting, question, time_limit);
         if let Ok(PeerReply { first: PeerAnswer::Refused(refusal), .. }) = &reply
@@ -97,13 +97,14 @@ impl Inquiry<'_> {
         self.call(url, PeerGreeting::default(), &PeerQuestion::Members, 3 * self.settings.election)?.into_report()
     }
 
-    /// True if the member at a URL has no data, and has never had a leader beside another. It may belong to any cluster.
+    /// True if the member at a URL is still bootstrapping: it has no data, and has never had a leader together with
+    /// another member. It may belong to any cluster.
     pub(super) fn is_founding_at(&self, url: &str) -> bool {
         let reply = self.call(url, PeerGreeting::default(), &PeerQuestion::IsFounding, 3 * self.settings.election);
         matches!(reply, Ok(PeerReply { first: PeerAnswer::IsFounding(true), .. }))
     }
 
-    /// True for the table of a member that was forced by mistake. It has the highest edition, and lacks the real peers.
+    /// True for the table of a member that was forced by mistake. It has the highest edition, but must be ignored.
     pub(super) fn is_overruled(&self, table: &MemberTable) -> bool {
         table.removed.contains(&self.own.from) && self.overruled().iter().any(|id| table.members.contains_key(id))
     }
@@ -119,7 +120,7 @@ impl Inquiry<'_> {
         question: &PeerQuestion,
         time_limit: Duration,
     ) -> OfOneUrl<PeerReply> {
-        // The answer to a ping waits behind a snapshot, as it does behind entries.
+        // A ping's answer waits behind a snapshot as it does behind entries, so use that lane's long ping timeout.
         let lane = if matches!(question, PeerQuestion::State) { Lane::Entries } else { Lane::Signals };
         within(time_limit, async {
             let channel = dial::channel(url, &self.settings.trust, self.settings.election, lane)?;

@@ -33,7 +33,7 @@ use rpc_state::metrics::Metrics;
 pub struct OpenRecords {
     pub(crate) directory: MemberDirectory,
     pub(crate) store: RaftStore,
-    /// This member, without a receiver.
+    /// This member's greeting, not yet addressed to a receiver.
     pub(crate) own: PeerGreeting,
     /// Why the database file counts as missing, if the open has found it corrupt.
     corrupt_file: Option<Error>,
@@ -41,13 +41,13 @@ pub struct OpenRecords {
 
 impl OpenRecords {
     pub fn open(directory: MemberDirectory) -> Result<OpenRecords, StartError> {
-        // `open_records` reads the database file too, whose corruption needs other advice.
+        // Read the database file first. `open_records` would report its corruption with the advice for a corrupt log.
         directory.flushed()?;
         let log = directory.open_records().map_err(error_of_log)?;
         OpenRecords::on(directory, log, None)
     }
 
-    /// The same, but a corrupt database file counts as missing if another member can send a snapshot.
+    /// Like `open`, but a corrupt database file counts as missing if another member can send a snapshot.
     pub(crate) fn open_beside_corruption(
         mut directory: MemberDirectory,
         defect: Option<Defect>,
@@ -126,7 +126,7 @@ impl Bootstrap<'_> {
         }
     }
 
-    /// An empty table is yet to be fetched from another member.
+    /// Reports whether this member has peers. An empty table counts as yes: it is yet to be fetched from a peer.
     pub fn report_peers(&self) {
         self.progress.set_has_peers(self.records.store.table().members.len() != 1);
     }

@@ -1,7 +1,7 @@
 //! What a server without a member entry does, given the answers of the others.
 //!
-//! The member whose name sorts first bootstraps, unless a running cluster calls it first. A server that lists other members
-//! never joins an unlisted caller.
+//! The member whose name sorts first bootstraps the cluster, unless a running cluster calls it before. A server that
+//! lists other members never joins an unlisted caller.
 
 use cluster::MemberTable;
 use cluster::guards::identity::ServerIdentity;
@@ -23,13 +23,13 @@ pub(super) struct Neighbour {
 pub(super) enum Choice {
     /// Bootstrap the cluster of this table.
     Bootstrap(MemberEntry),
-    /// The row was made for this directory.
+    /// Take this member entry, which was made for this directory.
     Take(MemberEntry),
-    /// `member add` has made the row. Take it unless the leader has heard from it; else swap it.
+    /// `member add` has made the entry. Take it if no other directory has run under its id; otherwise swap it.
     TakeIfUnheard { cluster: ClusterReport, old: MemberId, new: MemberId },
     /// Ask the leader to swap the member at this server's URLs.
     Swap { cluster: ClusterReport, old: MemberId, new: MemberId },
-    /// The reason, in one line.
+    /// Wait, for this one-line reason.
     Wait(String),
 }
 
@@ -62,7 +62,7 @@ impl Applicant<'_> {
     fn choose_in(&self, cluster: ClusterReport) -> Choice {
         let table = &cluster.table;
         let old = cluster.member_at(self.peer_urls).expect("the caller has looked");
-        // A member with another token has refused to answer.
+        // The tokens are known to match, because a member with another token would have refused to answer.
         let identity = ServerIdentity { token: self.own.token.clone(), name: self.own.name.clone() };
         if let Err(mismatch) = identity.check_succeeds(old, table, &self.own.token) {
             return Choice::Wait(mismatch.to_string());
@@ -72,7 +72,7 @@ impl Applicant<'_> {
         let seed = IdSeed(self.own.seed);
         let new = seed.id(role, table);
         let is_added_by_hand = !is_marked(old) && table.published(old).is_none();
-        // The second voter of a cluster costs the quorum until it runs, so no leader can swap it.
+        // Until a newly added second voter runs, the cluster has no quorum, so no leader can swap that voter.
         let is_second_voter = role == Role::Voter && table.voters().count() == 2 && table.edition > 0;
         let is_awaited = self.joins && is_added_by_hand && is_second_voter;
         match cluster.leader {

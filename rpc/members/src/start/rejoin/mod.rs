@@ -3,8 +3,8 @@
 //! The table of members alone says who belongs to the cluster. A server without usable data searches for a *member
 //! entry*, a row of that table with its peer URLs. These rules keep that safe:
 //!
-//! - A directory's member id follows from a random number in that directory. So a new directory has a new id, and never
-//!   votes in the name of a member whose votes it lacks.
+//! - A directory's member id is derived from a random number in that directory. So a new directory has a new id, and
+//!   never votes in the name of a member whose votes it lacks.
 //! - Only the first listed member bootstraps a cluster, and only from the ids of directories that all say they are
 //!   empty. A directory takes one member entry. So two clusters never both have a quorum.
 //! - The leader swaps a lost member for a learner in one change of the table, which needs a quorum of the old voters.

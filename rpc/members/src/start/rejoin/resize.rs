@@ -1,4 +1,4 @@
-//! Gives a cluster the members of a list, before servers with `--rejoin` are started or stopped.
+//! `sternpost resize`: changes a cluster's members to match a list, before servers with `--rejoin` start or stop.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -14,10 +14,10 @@ use crate::protocol::{ClusterReport, EntryChange, Login};
 use crate::settings::PeerTrust;
 use crate::transport::outsider::{ChangeFailure, Occupant, Outsider};
 
-/// The default of servers. It only scales the time that a question may take.
+/// The servers' default election timeout. Here it only scales the time that a question may take.
 const ELECTION: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(250);
-/// How long no name may resolve before a cluster counts as absent.
+/// A cluster counts as absent if none of its host names has resolved for this long.
 const ABSENT_AFTER: Duration = Duration::from_secs(5);
 
 /// One run of `sternpost resize`.
@@ -25,7 +25,7 @@ pub struct Resize {
     /// The sorted peer URLs of each wanted voter, by name.
     pub members: BTreeMap<String, Vec<String>>,
     pub trust: PeerTrust,
-    /// With it, members of a cluster with another token are not touched.
+    /// If set, a cluster with another token is not changed.
     pub token: Option<String>,
     pub login: Option<Login>,
     pub timeout: Duration,
@@ -39,13 +39,13 @@ enum ResizeOutcome {
     Done(String),
     /// The list is wrong, so waiting does not help.
     Refused(String),
-    /// These voters, each with its name, must go, and the user has not agreed to that yet.
+    /// These voters, each with its name, would be removed, and the user has not confirmed that yet.
     WouldRemove(BTreeMap<MemberId, String>),
 }
 
 impl Resize {
-    /// Tells `report` each change. Before any change, `confirm` gets the names of the voters to remove, and may fail.
-    /// Returns the last line; the error is one line too.
+    /// Resizes the cluster, and calls `report` for each change. Before any change, `confirm` gets the names of the
+    /// voters to remove, and may fail. Returns a one-line summary, or a one-line error.
     pub async fn run(
         &self,
         report: impl Fn(&str),
@@ -140,7 +140,7 @@ impl Resize {
         Ok(ResizeOutcome::Done(self.summary(&cluster)))
     }
 
-    /// A listed name whose member has other URLs. Obeying the list would remove that member.
+    /// The refusal if a listed name belongs to a member with other URLs. Following the list would remove that member.
     fn misspelling(&self, cluster: &ClusterReport) -> Option<String> {
         cluster.table.members.keys().find_map(|id| {
             let name = &cluster.table.published(*id)?.name;
@@ -152,7 +152,7 @@ impl Resize {
         })
     }
 
-    /// A listed URL whose member has another name. The list may be meant for another cluster.
+    /// The refusal if a listed URL belongs to a member with another name. The list may be meant for another cluster.
     fn misnomer(&self, cluster: &ClusterReport) -> Option<String> {
         self.members.iter().find_map(|(listed, urls)| {
             let name = &cluster.table.published(cluster.member_at(urls)?)?.name;
@@ -198,7 +198,7 @@ impl Resize {
         })
     }
 
-    /// Additions first. The leader goes last, so that the leadership moves once.
+    /// The needed changes, additions first. The leader is removed last, so that the leadership moves only once.
     fn changes_of(&self, cluster: &ClusterReport) -> Vec<EntryChange> {
         let missing = self.members.values().filter(|urls| cluster.member_at(urls).is_none());
         let is_wanted = |id: &MemberId| self.members.values().any(|urls| urls == cluster.urls_of(*id));

@@ -44,7 +44,7 @@ pub(crate) fn replace(
     let lock = environment.fs.lock_unsigned(&Entry::Lock.path(dir), "a replacement by process");
     let _lock = lock.map_err(|error| Error::io(format!("lock {}", dir.display()), &error))?;
 
-    // The marker file keeps the files from expiring. A full volume may have refused it before the restart.
+    // Write the ban now, in case a full volume refused it before the restart. It keeps the files from expiring.
     if order.has_diverged && !state.has_lost_log {
         StartBan::impose(environment.fs.as_ref(), dir, &order.reason)?;
     }
@@ -64,7 +64,7 @@ pub(crate) fn find_member_entry(opening: &Opening, settings: &MemberSettings) ->
     let Opening { dir, environment, .. } = opening;
     check_own_entry(settings)?;
 
-    // The directory keeps this random id until it is a member's, so a restart loses no member entry.
+    // The directory keeps this random id until it is a member's, so a restart finds the same member entry.
     let directory = MemberDirectory::lock(dir, opening.options.clone(), environment)?;
     let (_, MemberId(seed)) = directory.ids();
     let (member_entry, bootstraps) = search(opening, settings, seed, None)?;
@@ -166,8 +166,8 @@ impl EntrySearch<'_> {
         }
     }
 
-    /// Asks the listed members. Only a server that lists nobody else asks those that have called: its flags may be older
-    /// than its cluster.
+    /// Asks the listed members. A server that lists no other member asks those that have called it instead, because its
+    /// flags may be older than its cluster.
     async fn ask_around(&self) -> Vec<Neighbour> {
         let listed = &self.settings.initial_cluster;
         let mut questions = Vec::new();
@@ -184,7 +184,7 @@ impl EntrySearch<'_> {
         Neighbour { name, occupant: Outsider::new(self.settings).ask_who_is_at(&urls).await }
     }
 
-    /// The error says why this server has to wait.
+    /// Takes or requests a member entry, given the others' answers. The error says why this server has to wait.
     async fn act_on(&self, neighbours: &[Neighbour]) -> Result<SearchOutcome, String> {
         let applicant = Applicant { own: &self.own, peer_urls: &self.settings.peer_urls, joins: self.settings.joins };
         let member_entry = match applicant.choose(neighbours) {
@@ -212,7 +212,7 @@ impl EntrySearch<'_> {
         Ok((member_entry, false))
     }
 
-    /// True if the leader knows of no directory that has run as this learner. It would refuse the greeting otherwise.
+    /// True if the leader knows of no directory that has run as this learner. Otherwise it would refuse this greeting.
     async fn is_unheard(&self, cluster: &ClusterReport, id: MemberId) -> bool {
         let Some(leader) = cluster.leader else { return false };
         let greeting = PeerGreeting { cluster: cluster.id, from: id, to: leader, ..PeerGreeting::default() };

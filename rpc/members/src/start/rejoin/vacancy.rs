@@ -1,4 +1,4 @@
-//! The peer URLs of a server without a member entry: it describes itself there, and hears whether a cluster expects it.
+//! Serves the peer URLs of a server without a member entry, to describe the server and to notice a cluster's calls.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use crate::protocol::{PeerAnswer, PeerQuestion, PeerRefusal, PeerRequest, Rejoin
 use crate::settings::MemberSettings;
 use crate::transport::listener::{PeerHandler, PeerListener};
 
-/// The callers that are remembered. A further one displaces the oldest.
+/// The number of callers that are remembered. A further one displaces the oldest.
 const CALLERS_MAX: usize = 8;
 
 /// The served peer URLs.
@@ -21,7 +21,7 @@ pub(super) struct VacantPort {
     handler: Arc<VacantHandler>,
     listener: PeerListener,
     opened: Instant,
-    /// Within this time, a cluster that lists these URLs calls.
+    /// The time within which a cluster that lists these URLs must call.
     silence: Duration,
 }
 
@@ -33,7 +33,7 @@ struct VacantHandler {
 }
 
 impl VacantPort {
-    /// The error is one line.
+    /// Binds and serves the peer URLs. The error is a one-line message.
     pub(super) async fn open(settings: &MemberSettings, own: Vacancy) -> Result<VacantPort, String> {
         let listeners = edge::bind(&settings.listen).await?;
         let handler = Arc::new(VacantHandler { own, identity: settings.identity(), callers: Mutex::default() });
@@ -47,7 +47,7 @@ impl VacantPort {
         callers.iter().filter(|(_, called)| called.elapsed() < self.silence).map(|(urls, _)| urls.clone()).collect()
     }
 
-    /// Why a cluster may expect a member here, if one may.
+    /// Why this server must not bootstrap yet: a cluster has called, or may still call. `None` if it may bootstrap.
     pub(super) fn expectation(&self) -> Option<String> {
         match self.callers().first() {
             Some(urls) => Some(format!(
@@ -72,7 +72,7 @@ impl PeerHandler for VacantHandler {
         } else {
             let kinship = self.identity.kinship(&greeting);
             let is_meant = kinship == Kinship::Own && greeting.incarnation.is_some();
-            // Initial members without the flag ask for the members before their cluster exists.
+            // Initial members without `--rejoin` ask for `Members` before their cluster exists. Do not count them.
             if !matches!(question, PeerQuestion::Members) && kinship != Kinship::Foreign {
                 self.record_caller(greeting.peer_urls);
             }

@@ -1,4 +1,4 @@
-//! Which processes call in a member's name, and whether they are the one at its peer URLs.
+//! Tracks the processes that call in a member's name, and whether each is the one at the member's peer URLs.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use crate::protocol::{PeerGreeting, PeerRefusal};
 const CALLERS_MAX: usize = 4;
 
 impl Peers {
-    /// Records a call that its greeting allows. Refuses it if another process answers at the member's peer URLs.
+    /// Records a call whose greeting was accepted. Refuses it if another process answers at the member's peer URLs.
     pub(crate) fn admit(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
         self.note_reached();
         let mut known = self.known();
@@ -20,12 +20,12 @@ impl Peers {
         else {
             known.callers.insert(0, (caller.incarnation, Instant::now()));
             known.callers.truncate(CALLERS_MAX);
-            // The caller is ready once it has been called.
+            // Probe the caller now, because it becomes ready only once it has been called.
             known.wake.notify_one();
             return None;
         };
 
-        // An earlier probe may have reached the caller's predecessor.
+        // Only a probe after the first call counts: an earlier one may have reached the caller's predecessor.
         let is_fresh = known.probed.is_some_and(|begun| begun > *first_call);
         let is_other = known.answer.incarnation.is_some_and(|at_url| Some(at_url) != caller.incarnation)
             || known.answer.reception == Reception::Refuses(PeerRefusal::Vacant);

@@ -22,9 +22,9 @@ use crate::transport::lane_stream::{self, LaneTarget};
 
 /// Messages that may wait in one lane; more are dropped. Raft limits the entries among them.
 pub(super) const WAITING_MAX: usize = 4096;
-/// Messages that are sent as one chunk.
+/// The most messages that are sent as one chunk.
 const TOGETHER_MAX: usize = 16;
-/// Raft writes messages with up to so many bytes of entries itself. Larger ones would delay its fsync.
+/// The Raft thread itself sends messages with up to this many bytes of entries. Larger ones would delay its fsync.
 const EAGER_BYTES_MAX: usize = 16 << 10;
 
 /// The lanes to a member, and the task that runs them.
@@ -39,7 +39,7 @@ impl fmt::Debug for OpenLinks {
     }
 }
 
-/// Both lanes to a member. They end when the lane of the signals fails.
+/// Both lanes to a member. Both end when the lane for signals fails.
 pub(super) struct Lanes {
     pub(super) signals: LaneEntrance,
     pub(super) entries: LaneEntrance,
@@ -66,7 +66,7 @@ fn open_lane(lane: Lane, runtime: &Handle) -> (LaneEntrance, LaneExit) {
 }
 
 impl LaneEntrance {
-    /// False if a message was dropped.
+    /// Queues the messages. Returns false if one was dropped.
     fn send(&self, messages: Vec<PeerMessage>) -> bool {
         if messages.is_empty() {
             return true;
@@ -78,13 +78,13 @@ impl LaneEntrance {
 }
 
 impl Peers {
-    /// The function by which raft sends.
+    /// Returns the function through which Raft sends its messages.
     pub(crate) fn sender(self: Arc<Self>) -> impl FnMut(MemberId, Vec<PeerMessage>) -> bool + Send + use<> {
         let runtime = Handle::current();
         move |to, messages| {
             let link = self.return_path(to).map_or_else(|| self.link_to(to, &runtime), Arc::new);
             let (entries, signals): (Vec<_>, _) = messages.into_iter().partition(PeerMessage::belongs_with_entries);
-            // The copy of a sole voter leads without a call, and must not overwrite the log of a learner.
+            // Send no entries before a call has arrived: a sole voter's copy leads, but must not overwrite a learner.
             let has_sent_entries = if self.was_reached() { link.entries.send(entries) } else { entries.is_empty() };
             link.signals.send(signals) && has_sent_entries
         }
@@ -113,8 +113,8 @@ impl Peers {
         self.pause_after_failure(to, turn, why).await;
     }
 
-    /// Replaces the lane of the entries whenever it fails, and leaves the signals their connection. Behind a wrong MTU,
-    /// they would get no new one: a post-quantum handshake needs large packets too.
+    /// Reconnects the lane for entries whenever it fails, and leaves the lane for signals open. Behind a wrong MTU,
+    /// signals could not reconnect: a post-quantum handshake needs large packets too.
     async fn keep_entries_lane(&self, to: MemberId, mut exit: LaneExit) -> Infallible {
         loop {
             let turn = self.url_turn(to);

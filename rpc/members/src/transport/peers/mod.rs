@@ -1,4 +1,4 @@
-//! The way out to other members: two connections for raft's messages to each, and a third for questions and probes.
+//! Outgoing connections to each other member: two for Raft's messages, and a third for questions and probes.
 
 mod callers;
 mod link;
@@ -32,7 +32,7 @@ use rpc_state::metrics::Metrics;
 #[derive(Debug)]
 pub(crate) struct Peers {
     pub(crate) settings: MemberSettings,
-    /// This member, without a receiver.
+    /// This member's greeting, not yet addressed to a receiver.
     pub(crate) own: PeerGreeting,
     pub(crate) store: RaftStore,
     pub(crate) handle: OnceLock<ClusterHandle>,
@@ -41,7 +41,7 @@ pub(crate) struct Peers {
     pub(crate) clock: Arc<ClusterClock>,
     known: Mutex<BTreeMap<MemberId, KnownPeer>>,
     links: link::OpenLinks,
-    /// A call has reached this process at its member's peer URLs.
+    /// True once a call has reached this process at its member's peer URLs.
     was_reached: AtomicBool,
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct KnownPeer {
     pub(crate) greeting: Option<PeerGreeting>,
     /// The last failure that was logged.
     pub(crate) failure: Option<DialError>,
-    /// Rises with each failed call, and so moves on to the member's next URL.
+    /// Selects which of the member's URLs to call. It rises with each failed call.
     url_turn: usize,
     /// Why the last probe failed, if it did.
     probe_failure: Option<String>,
@@ -62,22 +62,22 @@ pub(crate) struct KnownPeer {
     probed: Option<Instant>,
     /// The answer to the last probe.
     answer: Probed,
-    /// The last prompt answer showed another time than that of this machine.
+    /// True if the member's clock differed from this machine's in the last prompt answer.
     has_other_time: bool,
     /// Ends the pause between two probes.
     wake: Arc<Notify>,
-    /// The last incarnations that have called in its name, each with the time of its first call.
+    /// The latest processes that have called in the member's name: each one's incarnation and time of first call.
     callers: Vec<(Option<u64>, Instant)>,
     /// True if it keeps reporting that it cannot call this member.
     cannot_call: bool,
-    /// The lanes that it collects.
+    /// The queues of the lanes that the member collects over its own connections; see `return_path.rs`.
     collected: BTreeMap<Lane, mpsc::Sender<PeerMessage>>,
     collected_questions: return_questions::CollectedQuestions,
     questions: Option<(String, Channel)>,
 }
 
 impl MemberSettings {
-    /// As `Peers::label`, for a member that has not started yet.
+    /// Like `Peers::label`, for use before this member runs.
     pub(crate) fn label(&self, table: &MemberTable, id: MemberId) -> String {
         let Some(row) = table.members.get(&id) else { return format!("{:x}", id.0) };
         let listed = || self.initial_cluster.iter().find(|(_, urls)| **urls == row.peer_urls).map(|(name, _)| name);
@@ -145,7 +145,7 @@ impl Peers {
         self.known().get(&of).map_or(0, |known| known.url_turn)
     }
 
-    /// Moves on after a failure in `turn`, unless another failure has done so.
+    /// Switches to the member's next URL after a failure in `turn`, unless another failure has done so.
     fn try_next_url(&self, of: MemberId, turn: usize) {
         let mut known = self.known();
         let known = known.entry(of).or_default();

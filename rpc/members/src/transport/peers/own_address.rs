@@ -29,8 +29,8 @@ impl Peers {
         self.was_reached.load(Ordering::Relaxed)
     }
 
-    /// True if the peer URLs lead to this process, although the member `other` cannot call it. Ends a process that its
-    /// own flags place elsewhere; any other may only be waiting for a name server.
+    /// True if the peer URLs lead to this process, although the member `other` cannot call it. If they do not, it stops
+    /// a process whose flags name other URLs. Any other process keeps running, because it may only be waiting for DNS.
     pub(super) async fn confirm_own_address(&self, other: MemberId) -> bool {
         if self.was_reached() {
             return true;
@@ -58,7 +58,7 @@ impl Peers {
             self.settings.label(table, self.own.from),
             self.own.from.0
         );
-        // A member without a leader may have an old table too.
+        // Stop only if the other member has a leader. Otherwise its table may be outdated too.
         if has_other_urls && report.leader.is_some() {
             self.handle.get().inspect(|handle| handle.depart(Departure::Failed(why)));
         } else if NOT_REACHED.is_due().is_some() {
@@ -67,7 +67,7 @@ impl Peers {
         false
     }
 
-    /// The answer tells nothing: this process notices the call when it arrives.
+    /// Calls one of this member's own URLs. The answer is ignored: this process notices the call if it arrives.
     async fn call_own_url(&self, url: &str) {
         let greeting = self.own.addressed(self.own.from, &self.store.table(), &self.settings.token);
         if let Ok(channel) = dial::channel(url, &self.settings.trust, self.settings.election, Lane::Signals) {

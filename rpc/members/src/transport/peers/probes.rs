@@ -22,7 +22,7 @@ use super::verdicts::Verdicts;
 use crate::protocol::{Lane, PeerAnswer, PeerQuestion, ProbeReport};
 use crate::transport::dial_error::DialError;
 
-/// Clocks that differ more are worth a warning.
+/// Clocks that differ by more than this cause a warning.
 const CLOCKS_APART_MS: u64 = 1000;
 
 /// The answer to a probe. A server that is no running member tells only whether it accepts the call.
@@ -52,7 +52,7 @@ impl Peers {
             for id in probes.keys().copied().filter(|id| !members.contains_key(id)).collect::<Vec<_>>() {
                 probes.remove(&id).iter().for_each(AbortHandle::abort);
             }
-            // In each round, because a probe that was under way at the removal sets its gauge again.
+            // Repeat this in each round, because a probe that was running at the removal sets the member's gauge again.
             removed.iter().for_each(|id| self.metrics.peers.forget(self.own.from, *id));
             while tasks.try_join_next().is_some() {}
 
@@ -123,7 +123,7 @@ impl Peers {
 
             let complaint = report.as_ref().and_then(|report| report.cannot_call.as_deref());
             complains_since = complaint.map(|_| complains_since.unwrap_or_else(Instant::now));
-            // The first complaints may be about the time before this member's start.
+            // Wait before believing a complaint, because the first ones may date from before this member's start.
             let cannot_call = complains_since.is_some_and(|since| since.elapsed() >= self.settings.election * 3 / 2);
             let must_collect = cannot_call && self.confirm_own_address(id).await;
             if collects.send_replace(must_collect) != must_collect {
@@ -147,7 +147,7 @@ impl Peers {
 
     async fn collect_when_told(&self, id: MemberId, mut told: watch::Receiver<bool>) -> Infallible {
         loop {
-            // The sender lives as long as this future.
+            // The wait cannot fail, because the sender lives as long as this future.
             drop(told.wait_for(|collects| *collects).await);
             let no_longer = async { drop(told.wait_for(|collects| !collects).await) };
             let both = try_join(self.collect_lane(id, Lane::Signals), self.collect_lane(id, Lane::Entries));
@@ -185,7 +185,7 @@ impl Peers {
 
         let mut known = self.known();
         let known = known.entry(id).or_default();
-        // The connection may lead to whoever has got the member's old address.
+        // Drop the connection after a failure: it may lead to another server at the member's old address.
         known.questions.take_if(|_| failure.is_some());
         known.silent_since = failure.is_some().then(|| known.silent_since.unwrap_or(begun));
         known.probe_failure = failure;
@@ -194,7 +194,7 @@ impl Peers {
         known.answer.report.clone()
     }
 
-    /// A late answer says little about a clock.
+    /// Records a member's clock, and warns if it differs. A slow answer counts only as a rough reading.
     fn read_clock(&self, id: MemberId, wall_ms: u64, round_trip: Duration) {
         if round_trip > Duration::from_millis(CLOCKS_APART_MS / 2) {
             return self.clock.learn_roughly(id, wall_ms);
@@ -224,7 +224,7 @@ impl Peers {
         })
     }
 
-    /// A member that alone cannot call is the broken one, so only the word of a quorum counts.
+    /// False if a quorum cannot call this member. If only one member cannot, the fault is probably that member's.
     pub(crate) fn is_callable(&self) -> bool {
         let table = self.store.table();
         let known = self.known();
@@ -243,7 +243,7 @@ impl Peers {
     }
 }
 
-/// A clock near the limit must not warn again and again.
+/// True if two clocks differ too much. The limit halves once exceeded, so a clock near it warns only once.
 fn is_apart(apart_ms: u64, was_apart: bool) -> bool {
     apart_ms > if was_apart { CLOCKS_APART_MS / 2 } else { CLOCKS_APART_MS }
 }

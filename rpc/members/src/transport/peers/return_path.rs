@@ -1,4 +1,4 @@
-//! Raft's messages for a member that cannot be called: it calls, and collects them as the answer.
+//! The *return path* for Raft's messages: a member that cannot be called *collects* them as the answer to its own call.
 //!
 //! So a member takes part while the others cannot resolve its name, or with `https` while they have no certificates yet.
 
@@ -18,8 +18,8 @@ use crate::transport::dial;
 use crate::transport::eager_task::EagerHandle;
 
 impl Peers {
-    /// The path to a member that collects both lanes, as long as calls to it fail. A revoked or disallowed
-    /// certificate is not bypassed, although the member may call with another.
+    /// The return path to a member, while calls to it fail and it collects both lanes. There is none if its serving
+    /// certificate is revoked or disallowed, even if it calls with another certificate.
     pub(super) fn return_path(&self, to: MemberId) -> Option<Lanes> {
         let known = self.known();
         let known = known.get(&to).filter(|known| known.probe_failure.is_some() && !known.answer.is_barred)?;
@@ -30,7 +30,7 @@ impl Peers {
         Some(Lanes { signals: open(Lane::Signals)?, entries: open(Lane::Entries)? })
     }
 
-    /// The answer to `PeerQuestion::Collect`. It ends an earlier one for that lane.
+    /// The stream that answers `PeerQuestion::Collect`. It ends any earlier stream for that lane.
     pub(crate) fn messages_for(&self, to: MemberId, lane: Lane) -> Body {
         let (queue, waiting) = mpsc::channel(WAITING_MAX);
         self.known().entry(to).or_default().collected.insert(lane, queue);

@@ -1,4 +1,4 @@
-//! Questions for a member that cannot be called: it collects them as it does Raft's messages, and calls with each answer.
+//! The return path for questions: a member that cannot be called collects them, and delivers each answer by a call.
 //!
 //! So a member behind a one-way firewall publishes its name, renews leases and sees the others in `status`.
 
@@ -38,7 +38,7 @@ pub(super) struct CollectedQuestions {
 }
 
 impl Peers {
-    /// The way to a member that collects questions, under the conditions of `return_path`.
+    /// The queue to a member that collects questions, under the conditions of `return_path`.
     fn question_queue(&self, to: MemberId) -> Option<mpsc::Sender<Vec<u8>>> {
         let known = self.known();
         let known = known.get(&to).filter(|known| known.probe_failure.is_some() && !known.answer.is_barred)?;
@@ -73,7 +73,7 @@ impl Peers {
         reader.take(LARGE_BYTES).ok()?
     }
 
-    /// The answer to `PeerQuestion::CollectQuestions`. It ends an earlier one.
+    /// The stream that answers `PeerQuestion::CollectQuestions`. It ends any earlier stream to that member.
     pub(crate) fn questions_for(&self, to: MemberId) -> Body {
         let (queue, waiting) = mpsc::channel(WAITING_MAX);
         let fresh = CollectedQuestions { queue: Some(queue), ..CollectedQuestions::default() };
@@ -90,7 +90,7 @@ impl Peers {
         asker.into_iter().for_each(|asker| drop(asker.send(answer.to_vec())));
     }
 
-    /// Answers the questions of a member for ever. One of 0.9.0 hands out none, and its messages flow all the same.
+    /// Collects and answers a member's questions for ever. A member of 0.9.0 offers none, but its messages still flow.
     pub(super) async fn keep_answering(&self, from: MemberId) -> Infallible {
         loop {
             let Err(why) = self.answer_collected(from).await;
@@ -99,7 +99,7 @@ impl Peers {
         }
     }
 
-    /// An answer that is lost ends the call, which tells the member to ask again.
+    /// Answers collected questions until a call fails. A lost answer ends the stream, so that the member asks again.
     async fn answer_collected(&self, from: MemberId) -> Result<Infallible, String> {
         let Answerer(answer) = self.answerer.get().ok_or("this member has not started")?;
         let (url, greeting) = self.address(from)?;
@@ -107,7 +107,7 @@ impl Peers {
         let mut questions = dial::call(channel, greeting, &PeerQuestion::CollectQuestions, None).await?;
         let reply = async |number: u64, question: PeerQuestion| {
             let answer = match question {
-                // The others may refuse this member's calls on purpose. As in etcd, it then changes no membership.
+                // The asker may be blocked on purpose. As in etcd, it can then publish itself, but change no member.
                 PeerQuestion::Change(id, change) if id != from || !matches!(change, MemberChange::Publish(_)) => {
                     packet(&PeerAnswer::Changed(Err(ChangeRefusal::Unhealthy)))
                 }

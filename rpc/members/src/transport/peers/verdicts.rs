@@ -1,4 +1,4 @@
-//! Ends this member if the refusals of its probes show that it must not run.
+//! Stops this member if the other members' refusals of its probes show that it must not run.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -13,12 +13,12 @@ use tracing::{error, warn};
 use super::Peers;
 use crate::marker_file::MarkerFile;
 
-/// What this member remembers beside the last answers.
+/// What this member remembers about refusals, apart from the last answers.
 pub(super) struct Verdicts {
     dir: PathBuf,
     has_had_leader: bool,
     overruled: BTreeSet<MemberId>,
-    /// Since when a quorum has worked with this member against the word of a further one.
+    /// Since when a quorum has accepted this member although a member that is not yet overruled calls it removed.
     contested_since: Option<Instant>,
 }
 
@@ -30,15 +30,15 @@ impl Verdicts {
         Verdicts { dir, has_had_leader: false, overruled, contested_since: None }
     }
 
-    /// False until a further member has been overruled for all of `silence_timeout`. The answers to one round of probes
-    /// differ in age, so an ordinary removal looks the same for a moment.
+    /// False until a newly overruled member has stayed so for all of `silence_timeout`. The answers to one round of
+    /// probes differ in age, so for a moment an ordinary removal looks like such a conflict.
     fn is_settled(&mut self, overruled: &BTreeSet<MemberId>, now: Instant, silence_timeout: Duration) -> bool {
         let is_contested = !overruled.is_subset(&self.overruled);
         self.contested_since = is_contested.then(|| self.contested_since.unwrap_or(now));
         self.contested_since.is_none_or(|since| now - since > silence_timeout)
     }
 
-    /// Fsyncs a file if the overruled members change.
+    /// Acts on the latest refusals, which may stop this member. Fsyncs a file if the set of overruled members changes.
     pub(super) fn heed(&mut self, peers: &Peers) {
         let Some(handle) = peers.handle.get() else { return };
         let table = peers.store.table();
