@@ -1,6 +1,6 @@
 //! Withholds a Service whose cluster IP or node port another Service uses, and a Node whose pod range is taken.
 //!
-//! Kubernetes allocates them for a new object, and an undo bypasses that.
+//! Kubernetes allocates these addresses when it creates an object, and an undo bypasses that allocation.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -20,7 +20,7 @@ use crate::{ApiClient, ClientError, UndoPlan, UndoScope};
 const SERVICES: &str = "services/specs";
 const NODES: &str = "minions";
 
-/// What only one object of a cluster may have. A node port is allocated for all protocols at once.
+/// An address that only one object of a cluster may have. A node port is allocated for all protocols at once.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum UniqueAddress {
     ClusterIp(String),
@@ -38,12 +38,12 @@ impl fmt::Display for UniqueAddress {
     }
 }
 
-/// Empty for the types without addresses.
+/// The unique addresses of a stored Service or Node. Objects of other types have none.
 pub(super) fn addresses_in(folder: &str, stored: &[u8]) -> Vec<UniqueAddress> {
     if [SERVICES, NODES].contains(&folder) { addresses(stored) } else { Vec::new() }
 }
 
-/// Empty for a value that cannot be read.
+/// The unique addresses in a stored object; empty if the value cannot be read.
 fn addresses(stored: &[u8]) -> Vec<UniqueAddress> {
     let value = ReadableValue::of(stored);
     let Some(spec) = value.object().and_then(|object| object.get("spec")) else { return Vec::new() };
@@ -61,26 +61,26 @@ fn addresses(stored: &[u8]) -> Vec<UniqueAddress> {
 /// A Service or Node that the plan writes.
 struct PlannedAddressUser {
     key: Bytes,
-    /// The addresses that it has now, and those after the action.
+    /// The addresses that the object has now, and those that it has after the action.
     present: Vec<UniqueAddress>,
     planned: Vec<UniqueAddress>,
 }
 
-/// The Services or Nodes with which a plan has compared its own.
+/// The prefix of the Services or Nodes whose addresses the plan has checked, and the revision of that check.
 #[derive(Debug)]
 pub(super) struct CheckedAddressUsers {
     prefix: Bytes,
     revision: i64,
 }
 
-/// The living Services or Nodes that use an address that an action gains, each with that address.
+/// The living Services or Nodes that already use an address which the plan would give to another object.
 pub(super) struct AddressUsers {
     pub(super) folder: &'static str,
     /// `None` if the user may not read all of them.
     pub(super) living: Option<Vec<(UniqueAddress, Bytes)>>,
 }
 
-/// For each type in which the actions gain an address.
+/// Reads the current users of the addresses that the actions gain. It skips a type in which none is gained.
 pub(super) async fn read_users(
     client: &ApiClient,
     scope: &UndoScope,
@@ -97,7 +97,7 @@ pub(super) async fn read_users(
     Ok(all)
 }
 
-/// Of two restored Services, the one that had the address last comes first, and gets it.
+/// The planned objects of one type, newest first. So an address goes to the restored Service that had it last.
 fn planned_in(folder: &str, scope: &UndoScope, actions: &[KeyAction]) -> Vec<PlannedAddressUser> {
     let mut actions: Vec<&KeyAction> =
         actions.iter().filter(|action| scope.selection.registry.folder(&action.key) == folder).collect();
@@ -105,7 +105,7 @@ fn planned_in(folder: &str, scope: &UndoScope, actions: &[KeyAction]) -> Vec<Pla
     actions.into_iter().map(PlannedAddressUser::of).collect()
 }
 
-/// With `force` the plan only warns.
+/// Withholds each object whose address is in use. With `force`, the plan only warns.
 pub(super) fn withhold_clashes(scope: &UndoScope, plan: &mut UndoPlan, users: &[AddressUsers]) {
     let registry = &scope.selection.registry;
     for (folder, what, kind) in [(SERVICES, "cluster IPs and node ports", "Services"), (NODES, "pod ranges", "Nodes")] {
@@ -177,7 +177,7 @@ impl UndoPlan {
                 newer.insert(detached(&change.key));
             }
         }
-        // The plan's own Services have their guards.
+        // Skip the plan's own Services, because their transactions check `mod_revision` anyway.
         for action in &self.actions {
             newer.remove(&action.key);
         }
@@ -230,7 +230,7 @@ async fn users_of(
 }
 
 /// The Services that cannot be written, each with an address and the key of the Service that uses it. A withheld
-/// Service keeps the addresses that the plan would have freed, so the search repeats until it finds no further one.
+/// Service keeps the addresses that the plan would have freed, so the search repeats until it finds no new clash.
 fn clashes(
     services: &[PlannedAddressUser],
     others: &HashMap<UniqueAddress, Bytes>,

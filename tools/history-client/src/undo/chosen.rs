@@ -1,4 +1,4 @@
-//! The changes that an undo reverses. A range of revisions and `--deleted` only select them, and one plan follows.
+//! The changes that an undo reverses. A range of revisions and `--deleted` both select changes, for the same planner.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -14,15 +14,15 @@ use crate::{ApiClient, BatchEntry, ChangeList, ChangeStory, ClientError, KeySele
 #[derive(Clone, Debug, Default)]
 pub struct ChosenChanges {
     pub(super) keys: BTreeMap<Bytes, ChosenKey>,
-    /// The deletions of Kubernetes objects among the changes. More may belong to them.
+    /// The deletions of Kubernetes objects among the changes. `dependents.rs` adds the changes that belong to them.
     pub(super) deletions: Vec<KeyDeletion>,
-    /// The user has said that these began after this revision, which counts where their start cannot be read.
+    /// The revision of `--since`. A deletion whose start cannot be read is assumed to have begun after it.
     pub(super) since: i64,
-    /// What the selection has met, and passed over.
+    /// The keys that the selection has found and skipped, each with the reason.
     pub(super) left_out: BTreeMap<Bytes, LeftOutReason>,
     /// The opaque objects whose last writes count as the start of their deletion, with a warning.
     pub(super) guessed_starts: BTreeMap<Bytes, String>,
-    /// Those whose last writes may be edits as well.
+    /// The opaque objects whose last writes may be either edits or the start of their deletion.
     pub(super) unknown_starts: BTreeMap<Bytes, RevisionSet>,
     /// The keys and folders in which the history may lack a selected change.
     pub(super) lost: Vec<(Bytes, LossReason)>,
@@ -30,9 +30,9 @@ pub struct ChosenChanges {
 
 #[derive(Clone, Debug)]
 pub(super) struct ChosenKey {
-    /// In order.
+    /// The chosen revisions of the key, in ascending order.
     pub(super) revisions: Vec<i64>,
-    /// The key is wanted only if it is missing, so that not even `force` overwrites a later life.
+    /// True if the key is restored only while it is missing. Not even `force` then overwrites a recreated key.
     pub(super) is_implied: bool,
 }
 
@@ -58,7 +58,7 @@ impl ChosenChanges {
                 let story = ChangeStory::new(change);
                 let key = detached(&story.change.key);
                 let deletion = KeyDeletion::of(selection, key.clone(), &story.change);
-                // The first write of a deletion may be older than the history, so any of them stands for a named one.
+                // For a named key, any write of its deletion counts, because the first may predate the history.
                 let is_named_deletion =
                     deletion.is_some() && selection.names(&key) && story.edits_in_deletion().is_empty();
                 if is_named_deletion || story.is_by_user(client, selection).await? {
@@ -71,11 +71,11 @@ impl ChosenChanges {
             }
         }
 
-        // A gap can hide only the revisions that have shown no change.
+        // If every revision has shown a change, no gap in the history hides one.
         if seen.len() == revisions.count() {
             return Ok(chosen);
         }
-        // A range that has changed only objects was an apiserver's work, unless it is known to have changed a plain key.
+        // A range that changed only objects was an apiserver's. A gap of plain keys then counts only if it ends there.
         let is_of_apiserver = !chosen.keys.is_empty() && chosen.keys().all(|key| selection.cluster_of(key).is_some());
         for part in parts {
             for gap in gaps::above(client, part, revisions.first() - 1).await? {
@@ -90,8 +90,8 @@ impl ChosenChanges {
         Ok(chosen)
     }
 
-    /// A plain key that looks new may have been deleted earlier in the range, by a change that is not kept. So the undo
-    /// deletes it only if its creation is the range's first revision.
+    /// Drops doubtful creations. A plain key that looks new may have been deleted earlier in the range, by a change
+    /// that is not kept. So the undo deletes it only if its creation is the range's first revision.
     fn doubt_creations(&mut self, creations: &[(Bytes, i64)], first: i64, gap: &pb::Gap) {
         for (key, created) in creations.iter().filter(|(_, created)| *created > first) {
             if self.keys.get(key).is_some_and(|chosen| chosen.revisions.first() == Some(created)) {
@@ -101,8 +101,8 @@ impl ChosenChanges {
         }
     }
 
-    /// The last deletion of each key that was under way after `since`, and had begun by `until`. It passes over what
-    /// Kubernetes cleans up; that may still return with its owner or namespace.
+    /// Selects each key's last deletion that was under way after `since`, and had begun by `until`. It skips
+    /// Kubernetes' own cleanup, but such an object may still return with its owner or namespace.
     pub async fn of_deletions(
         client: &ApiClient,
         selection: &KeySelection,
@@ -146,7 +146,7 @@ impl ChosenChanges {
         Ok(chosen)
     }
 
-    /// An uninstall may keep Helm's record, and only label it. Those writes belong to the deletion of its objects.
+    /// Adds the writes of a Helm uninstall that kept its record and only labelled it, if its objects are chosen.
     async fn add_uninstalls(
         &mut self,
         client: &ApiClient,
@@ -195,7 +195,7 @@ impl ChosenChanges {
         self.keys.get(key).is_some_and(|chosen| chosen.revisions.binary_search(&revision).is_ok())
     }
 
-    /// True if the user has selected a change of this very key.
+    /// True if the user has selected a change of this key, which is then not merely implied.
     pub(super) fn is_explicit(&self, key: &[u8]) -> bool {
         self.keys.get(key).is_some_and(|chosen| !chosen.is_implied)
     }
@@ -208,7 +208,7 @@ impl ChosenChanges {
         self.keys.values().map(|chosen| chosen.revisions.len()).sum()
     }
 
-    /// The first revision and the last.
+    /// The lowest and the highest chosen revision.
     pub(super) fn span(&self) -> Option<(i64, i64)> {
         let revisions = self.keys.values().flat_map(|chosen| &chosen.revisions).copied();
         revisions.clone().min().zip(revisions.max())

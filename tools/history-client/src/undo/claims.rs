@@ -1,7 +1,7 @@
 //! Keeps a workload from starting without the data of its volume claims.
 //!
-//! A StatefulSet makes a new, empty claim in place of a missing one. So the claims that a scale-down has deleted return
-//! with the replicas, and any other workload is withheld while one of its claims is gone.
+//! A StatefulSet creates a new, empty claim in place of a missing one. So the claims that a scale-down has deleted
+//! return with the replicas, and any other workload is withheld while one of its claims is gone.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -20,12 +20,12 @@ use crate::history::facts::{CLAIMS, ObjectFacts, VOLUMES, text};
 use crate::history::selection::with_prefix;
 use crate::{ApiClient, Dependents, KubeRegistry, UndoKind, UndoPlan, UndoScope, pb};
 
-/// A claim that a workload needs after its action, and that is deleted, terminating or made anew.
+/// A claim that a workload needs after its action, and that is deleted, terminating or recreated.
 pub(super) struct GoneClaim {
     pub(super) workload: Bytes,
     /// `before` is the claim as the workload knew it, if that is kept. `after` is the living one.
     pub(super) claim: pb::Change,
-    /// Its last version belonged to a pod, as after a scale-down with `whenScaled: Delete`.
+    /// True if a pod owned the claim's last version, as after a scale-down with `whenScaled: Delete`.
     pub(super) went_with_pod: bool,
 }
 
@@ -62,12 +62,12 @@ pub(super) async fn read_gone(
     Ok(gone)
 }
 
-/// True if nothing shows which claims the workload uses.
+/// True if the workload's claims cannot be read from it, because it is opaque or a custom resource.
 fn hides_claims(registry: &KubeRegistry, workload: &KeyAction) -> bool {
     workload.facts.is_opaque || !WORKLOADS.contains(&registry.folder(&workload.key))
 }
 
-/// Those that the workload does not use already. One that hides its claims may use all that contain its name.
+/// The claims that the action makes a workload use. If they cannot be read, all claims with its name count.
 fn gained_claims<'a>(registry: &KubeRegistry, workload: &KeyAction, claims: &'a [Bytes]) -> Vec<&'a Bytes> {
     if hides_claims(registry, workload) {
         let name_of = |key| format!("-{}-", registry.parse(key).map_or("", |object| object.name));
@@ -113,7 +113,7 @@ async fn read_if_gone(
     }))
 }
 
-/// Adds the claims that Kubernetes has deleted because of a chosen change.
+/// Adds the claims that Kubernetes has deleted because a chosen change scaled a StatefulSet down.
 pub(super) async fn add_scaled_down(client: &ApiClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), Status> {
     let is_set = |key: &Bytes| scope.selection.registry.folder(key) == "statefulsets";
     let has_set = plan.actions.iter().any(|action| action.replaces_object() && is_set(&action.key));
@@ -137,7 +137,7 @@ pub(super) fn withhold_workloads(plan: &mut UndoPlan, gone: &[GoneClaim]) {
     plan.leave_out(|action| claims.get(&action.key).map(|claim| LeftOutReason::ClaimGone((*claim).clone())));
 }
 
-/// A volume, restored or claimed again, that was to be deleted with its claim.
+/// A volume with the reclaim policy `Delete`, which the plan restores or restores a claim for.
 pub(super) struct DoomedVolume {
     /// The key of the action: the claim's, or the volume's own.
     pub(super) key: Bytes,
@@ -172,7 +172,8 @@ pub(super) async fn read_doomed(
     Ok(doomed)
 }
 
-/// A claim without its data would stay `Lost`: the provisioner deletes the restored volume again.
+/// Withholds a claim and volume whose data is deleted. The claim would stay `Lost`, because the provisioner deletes the
+/// restored volume again.
 pub(super) fn withhold_reclaimed(scope: &UndoScope, plan: &mut UndoPlan, doomed: Vec<DoomedVolume>) {
     let mut reclaimed = HashMap::new();
     for DoomedVolume { key, name, is_reclaimed } in doomed {

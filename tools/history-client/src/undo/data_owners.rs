@@ -20,12 +20,12 @@ pub(super) const PROTECTED: [&str; 4] = [NAMESPACES, DEFINITIONS, VOLUMES, CLAIM
 #[derive(Default)]
 pub(super) struct DataOwners {
     pub(super) keys: HashSet<Bytes>,
-    /// The namespaces of those objects whose owners cannot be read. `None` is for cluster-wide ones.
+    /// The namespaces of the objects whose owners cannot be read. `None` stands for cluster-wide objects.
     unreadable: HashSet<Option<String>>,
 }
 
 impl DataOwners {
-    /// Those that the actions may delete.
+    /// Reads the owners of protected objects, as far as the actions could delete them.
     pub(super) async fn read(client: &ApiClient, scope: &UndoScope, actions: &[KeyAction]) -> Result<Self, Status> {
         let registry = &scope.selection.registry;
         let deleted = actions.iter().filter(|action| action.deletes()).filter_map(|action| registry.parse(&action.key));
@@ -51,11 +51,11 @@ impl DataOwners {
         Ok(found.unwrap_or(DataOwners { keys: HashSet::new(), unreadable: namespaces }))
     }
 
-    /// Looks at the living objects whose keys contain `common`.
+    /// Follows the `ownerReferences` of the protected objects, among the living objects whose keys contain `common`.
     async fn find(client: &ApiClient, scope: &UndoScope, common: &str) -> Result<DataOwners, Status> {
         let registry = &scope.selection.registry;
         let mut by_name = HashMap::<String, Vec<Bytes>>::new();
-        // Each key, with the `ownerReference` that may refer to it.
+        // The keys to examine, each with the `ownerReference` that may refer to it.
         let mut waiting = Vec::<(Bytes, Option<OwnerLink>)>::new();
         let mut living = client.living(containing(registry, common), scope.now).await?;
         while let Some(found) = living.next().await? {
@@ -96,7 +96,7 @@ impl DataOwners {
         Ok(owners)
     }
 
-    /// Beside an unreadable object, the kinds that usually own claims count as its owners.
+    /// Withholds deleting an owner of data. Near an unreadable object, each kind that usually owns claims counts.
     pub(super) fn objection(&self, registry: &KubeRegistry, action: &KeyAction) -> Option<LeftOutReason> {
         let object = registry.parse(&action.key)?;
         let is_usual = ["statefulsets", "pods"].contains(&object.folder) || object.definition().is_some();

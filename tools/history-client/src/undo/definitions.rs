@@ -1,12 +1,12 @@
 //! A CustomResourceDefinition is stored as `v1beta1`, and served only as `v1`.
 //!
-//! The stored form keeps what all versions share, such as their schema, once, beside the list of versions.
+//! The stored form has the parts that all versions share, such as a common schema, only once, in `spec`.
 
 use serde_json::{Map, Value, json};
 
 use crate::history::facts::items;
 
-/// The names of those parts in `spec`, and in a version.
+/// The name of each shared part in `spec`, and its name in a version.
 const SHARED: [(&str, &str); 4] = [
     ("validation", "schema"),
     ("subresources", "subresources"),
@@ -14,7 +14,7 @@ const SHARED: [(&str, &str); 4] = [
     ("selectableFields", "selectableFields"),
 ];
 
-/// Finds what a merge of two stored forms can break.
+/// Finds a contradiction that merging two stored definitions can cause.
 pub(super) fn contradiction(spec: &Value) -> Option<&'static str> {
     let versions = items(spec, "/versions");
     let count =

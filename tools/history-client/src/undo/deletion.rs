@@ -1,12 +1,12 @@
 //! The deletion of one key, and the revision at which it began.
 //!
-//! A deletion may write before it deletes: an apiserver sets a `deletionTimestamp`, and Helm labels its record. The undo
-//! goes back to the version before that *mark*. An opaque object hides it:
+//! A deletion may write before it deletes: an apiserver sets a `deletionTimestamp`, and Helm labels its record. The
+//! undo goes back to the version before that *mark*. In an opaque object the mark cannot be read, so these rules apply:
 //!
 //! - Every write since the deletion of its namespace or definition began belongs to that deletion.
-//! - The deletion of a namespace, a definition or Helm's newest record always has a mark. The writes that lead up to a
-//!   deletion count as that, and the plan says so.
-//! - For any other object that would be a guess. It is withheld if it was written within `SPAN_MS`, unless forced.
+//! - The deletion of a namespace, a definition or Helm's newest record always has a mark. The writes just before the
+//!   deletion count as that mark, and the plan says so.
+//! - Any other object may have no mark. Without `--force`, it is withheld if it was written in the last `SPAN_MS`.
 
 use bytes::Bytes;
 use objects::ReadableValue;
@@ -23,33 +23,33 @@ use crate::{ApiClient, ClientError, Deletions, KeySelection, one_key, pb};
 /// A write may belong to a deletion that follows within this time. A namespace's controller waits 5 seconds before it
 /// deletes the first object.
 pub(super) const LEAD_MS: u64 = 15_000;
-/// Writes with no longer pause between them belong together, where controllers write a status all the time. Times are
-/// exact to one second.
+/// For a type with a status, which controllers write all the time, writes belong together if no pause between them is
+/// longer than this. Times are exact to one second.
 const PAUSE_MS: u64 = 2000;
-/// A write that lies further before the object's own deletion is kept. Helm waits as long for a release to vanish.
-/// Namespaces and definitions have no such limit: they wait for all their objects.
+/// A write counts as an edit if it precedes the object's deletion by more than this, which is also Helm's timeout.
+/// Namespaces and definitions have no such limit: their deletion waits for all their objects.
 pub(super) const SPAN_MS: u64 = 300_000;
-/// The opaque versions that are looked at.
+/// The most versions of an opaque object that are examined.
 const VERSIONS_MAX: usize = 1000;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyDeletion {
     pub(super) key: Bytes,
-    /// The write that removed the key, or one of the terminating object.
+    /// The write that removed the key, or a write that left the object terminating.
     pub(super) moment: pb::Moment,
-    /// That revision, until an earlier beginning is found.
+    /// The revision at which the deletion began. It is that of `moment` until an earlier write is found.
     pub(super) began: i64,
     /// The revisions that created the key, and that wrote its last value.
     pub(super) created: i64,
     pub(super) written: i64,
-    /// The last value has a readable mark, which an earlier write has set.
+    /// True if the last value has a readable `deletionTimestamp`.
     pub(super) has_mark: bool,
-    /// The same for the label of Helm's record.
+    /// True if the last value is a Helm record with the label of an uninstall.
     pub(super) is_uninstalled: bool,
     /// The last value is corrupt, or not kept.
     pub(super) lacks_value: bool,
     pub(super) is_made_again: bool,
-    /// Of the last value; `None` for a plain key.
+    /// The facts of the last value; `None` for a plain key.
     pub(super) facts: Option<Box<ObjectFacts>>,
     /// The namespace of the Helm release that had the object.
     pub(super) release_namespace: Option<Box<str>>,
@@ -58,7 +58,7 @@ pub(super) struct KeyDeletion {
 /// The writes that an opaque object got before its deletion, newest first.
 pub(super) struct LastWrites {
     pub(super) moments: Vec<pb::Moment>,
-    /// They lead up to a deletion. Otherwise only a slow finalizer could make them a part of it.
+    /// True if the writes closely precede a deletion. Otherwise they are part of it only if a finalizer was slow.
     pub(super) are_likely: bool,
 }
 
@@ -111,7 +111,7 @@ impl KeyDeletion {
         Ok(all)
     }
 
-    /// The keys that existed at `to` and are gone. They count as deleted right after it, at an unknown time.
+    /// The keys that existed at `to` and are gone. They count as deleted right after `to`, at an unknown time.
     pub(super) async fn vanished(
         client: &ApiClient,
         selection: &KeySelection,
@@ -142,7 +142,7 @@ impl KeyDeletion {
         Ok(all)
     }
 
-    /// False if the value is not there: then nothing can be restored.
+    /// True if the last value is opaque. It is false if that value is missing, because nothing can be restored then.
     pub(super) fn is_opaque(&self) -> bool {
         !self.lacks_value && self.facts.as_ref().is_some_and(|facts| facts.is_opaque)
     }
@@ -157,7 +157,7 @@ impl KeyDeletion {
         if selection.names(&self.key) { None } else { self.facts.as_ref()?.why_left_out(folder, ActionKind::Revive) }
     }
 
-    /// Why this counts as the work of Kubernetes, and not as somebody's deletion.
+    /// Why this deletion counts as Kubernetes' own cleanup, and not as a user's deletion.
     pub(super) fn cleanup(&self, selection: &KeySelection) -> Option<LeftOutReason> {
         let facts = self.facts.as_ref()?;
         if selection.names(&self.key) {
@@ -168,7 +168,7 @@ impl KeyDeletion {
         self.upkeep(selection).or(owned).or(facts.is_finished.then_some(LeftOutReason::Finished))
     }
 
-    /// Moves `began` back to the write of a readable mark, as far as that is later than `floor`.
+    /// Moves `began` back to the write that set a readable mark, but not to `floor` or below.
     pub(super) async fn find_mark(&mut self, client: &ApiClient, floor: i64) -> Result<(), Status> {
         if self.has_mark {
             self.began = marked_at(client, &self.key, self.began, floor).await?.unwrap_or(self.began);
@@ -176,7 +176,7 @@ impl KeyDeletion {
         Ok(())
     }
 
-    /// The revision at which the key was removed, and the one before its next life. `now` stands for either.
+    /// The revision that removed the key, and the last one before it was recreated. Each is `now` if there is none.
     pub(super) async fn end(&self, client: &ApiClient, now: i64) -> Result<(i64, i64), Status> {
         let keys = Some(one_key(self.key.clone()));
         let request = pb::VersionsRequest { keys, from: self.began, upto: now, keys_only: true, ..Default::default() };
@@ -185,14 +185,14 @@ impl KeyDeletion {
         Ok((ends.next().map_or(now, |removal| removal.revision), ends.next().map_or(now, |next| next.revision - 1)))
     }
 
-    /// The writes after a revision, newest first, back to the creation or to an undo. The last of the list is the
-    /// version before them.
+    /// The writes after the revision `after`, newest first, back to the creation or to an undo. The list ends with the
+    /// version before those writes.
     async fn last_versions(&self, client: &ApiClient, after: i64, span_ms: u64) -> Result<Vec<PastVersion>, Status> {
         let mut versions = Vec::<PastVersion>::new();
         let mut walk = client.back_from(self.key.clone(), self.moment.revision - 1);
         while let Some(change) = walk.next().await? {
             let (Some(version), Some(moment)) = (&change.after, change.moment) else { break };
-            // An undo gives each object a revision of its own by repeating its bytes.
+            // Skip repeated bytes: an undo writes an object twice to give it a revision of its own.
             if change.before.as_ref().is_some_and(|before| before.value == version.value) {
                 continue;
             }
@@ -220,7 +220,7 @@ impl KeyDeletion {
         Ok(writes)
     }
 
-    /// The revisions of the writes to this life of the key after a revision.
+    /// The revisions of the key's writes after `revision`, without its creation.
     pub(super) async fn writes_after(&self, client: &ApiClient, revision: i64) -> Result<Vec<i64>, Status> {
         if self.written <= revision {
             return Ok(Vec::new());
@@ -258,7 +258,7 @@ impl KeyDeletion {
         deletions.push(self.moment);
 
         let likely = writes_of_deletion(&versions, &deletions, has_status(selection.registry.folder(&self.key)));
-        // The writes that follow a creation at once are its controller's.
+        // Writes that directly follow the creation are a controller's, and do not count.
         let mut writes = versions.iter().zip(versions.iter().skip(1));
         let possible =
             writes.position(|(write, replaced)| write.pause_after(replaced) > PAUSE_MS).map_or(0, |nth| nth + 1);
@@ -266,7 +266,7 @@ impl KeyDeletion {
         Ok(LastWrites { moments: versions.iter().take(count).map(|it| it.moment).collect(), are_likely: likely > 0 })
     }
 
-    /// For the skipped writes of an opaque object, newest first.
+    /// The warning that the `skipped` writes of an opaque object, newest first, count as part of its deletion.
     pub(super) fn guess_warning(&self, skipped: &[pb::Moment]) -> Option<String> {
         let first = skipped.last()?;
         let seconds = self.moment.time_ms.saturating_sub(first.time_ms).div_ceil(1000).max(1);
@@ -284,8 +284,8 @@ impl KeyDeletion {
     }
 }
 
-/// The first write of the deletion that has marked or removed a key at a revision. It is later than `floor`, and the
-/// version before it is kept.
+/// The first write of the deletion that has marked or removed a key at `revision`. The result is later than `floor`,
+/// and the version before it is kept.
 pub(super) async fn marked_at(
     client: &ApiClient,
     key: &Bytes,
@@ -305,7 +305,7 @@ pub(super) async fn marked_at(
     Ok(began)
 }
 
-/// What the rule needs of one opaque version.
+/// The facts about one opaque version that `writes_of_deletion` needs.
 struct PastVersion {
     moment: pb::Moment,
     is_creation: bool,
@@ -317,7 +317,7 @@ impl PastVersion {
     }
 }
 
-/// The number of the newest versions that lead up to one of the deletions. The oldest version is never among them.
+/// How many of the newest versions count as writes of one of the `deletions`. The oldest version never does.
 fn writes_of_deletion(versions: &[PastVersion], deletions: &[pb::Moment], has_status: bool) -> usize {
     // Each write with the version that it replaced.
     let writes: Vec<(&PastVersion, &PastVersion)> = versions.iter().zip(versions.iter().skip(1)).collect();

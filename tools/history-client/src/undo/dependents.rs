@@ -1,7 +1,7 @@
 //! Completes the deletions of an undo: adds the writes that began them, and the deletions that followed from them.
 //!
-//! Only proof counts. A namespace or a definition takes its objects until it is gone. An owner takes the objects that name
-//! it until it lives again. An object that may belong, but cannot be read, gets a warning and is never written.
+//! Only proven dependents are added. An object belongs to the deletion of its namespace or definition until that is
+//! gone, and to its owner's until the owner exists again. An unreadable candidate gets a warning, and is never written.
 
 use std::collections::{HashMap, HashSet};
 use std::mem::take;
@@ -43,7 +43,7 @@ pub(super) async fn complete(
     Ok(scope)
 }
 
-/// For an undo to a moment: adds the dependents of the objects that return, as they were then.
+/// For an undo to a moment: adds the dependents of the restored objects, as they were at that moment.
 pub(super) async fn add_at_moment(
     client: &ApiClient,
     scope: &UndoScope,
@@ -86,7 +86,7 @@ pub(super) async fn add_at_moment(
     Ok(())
 }
 
-/// An owner in a namespace has dependents only there.
+/// The keys among which the roots can have dependents. An owner in a namespace has dependents only there.
 fn nearby(selection: &KeySelection, roots: &[KeyDeletion]) -> KeySelection {
     let namespace_of = |root| selection.registry.parse(root).and_then(|object| object.namespace);
     match Vec::from_iter(HashSet::<_>::from_iter(roots.iter().map(|root| namespace_of(&root.key)))).as_slice() {
@@ -97,7 +97,7 @@ fn nearby(selection: &KeySelection, roots: &[KeyDeletion]) -> KeySelection {
 
 struct DependentSearch<'a> {
     client: &'a ApiClient,
-    /// It gains the changes that are found.
+    /// The request, to which the search adds the changes that it finds.
     scope: UndoScope,
     plan: &'a mut UndoPlan,
     /// No change up to this revision can be reversed.
@@ -105,9 +105,9 @@ struct DependentSearch<'a> {
     /// The deletions since the first chosen one began, and their indices by each possible cause.
     later: Vec<KeyDeletion>,
     by_cause: HashMap<DeletionCause, Vec<usize>>,
-    /// The first and the last revision of the deletions of namespaces and definitions.
+    /// The first and the last revision of the deletion of each namespace and definition.
     teardowns: HashMap<Bytes, (i64, i64)>,
-    /// By namespace, the first revision and the last time at which a possible owner went. `None` is for all namespaces.
+    /// By namespace (`None` is cluster-wide), the first revision and the last time of a possible owner's deletion.
     owners_went: HashMap<Option<String>, (i64, u64)>,
 }
 
@@ -115,7 +115,7 @@ struct DependentSearch<'a> {
 enum DeletionCause {
     /// A namespace, a definition, the Service of Endpoints, or the workload that an opaque rollout is named after.
     Key(Bytes),
-    /// By name, because an opaque owner hides its uid.
+    /// An owner's name. The uid is not used, because that of an opaque owner cannot be read.
     Owner(String),
 }
 
@@ -143,7 +143,7 @@ impl<'a> DependentSearch<'a> {
         let mut is_first = true;
         while !wave.is_empty() {
             wave.retain(|it| !self.scope.except.contains(&it.key) && seen.insert((it.key.clone(), it.began)));
-            // The deletion of a namespace or a definition tells when those of its objects began.
+            // Namespaces and definitions come first: their deletion shows when that of their objects began.
             let is_container = |deletion: &KeyDeletion| self.scope.selection.is_container(&deletion.key);
             let (containers, others): (Vec<_>, Vec<_>) = wave.into_iter().partition(is_container);
             let mut causes = self.choose(containers).await?;
@@ -169,7 +169,7 @@ impl<'a> DependentSearch<'a> {
         self.scope.kind == UndoKind::Moment && self.client.backup_end.is_some_and(|end| self.scope.to <= end)
     }
 
-    /// Names the opaque objects that went soon after a possible owner, each with its own undo.
+    /// Warns of the opaque objects that were deleted soon after a possible owner, and suggests an undo for each.
     fn warn_of_unreadable(&mut self) {
         let UndoScope { selection, kind, changes, except, .. } = &self.scope;
         let mut without_value = 0;
@@ -206,7 +206,7 @@ impl<'a> DependentSearch<'a> {
         }
     }
 
-    /// Chooses each deletion from its beginning. Returns those that are not withheld.
+    /// Adds each deletion to the chosen changes, from its first write on. Returns the deletions that are not withheld.
     async fn choose(&mut self, mut deletions: Vec<KeyDeletion>) -> Result<Vec<KeyDeletion>, ClientError> {
         // Helm marks only the newest record of a release.
         let mut newest_records = HashMap::<String, u64>::new();
@@ -265,7 +265,7 @@ impl<'a> DependentSearch<'a> {
     }
 
     fn begin(&mut self, deletion: &mut KeyDeletion, start: DeletionStart) {
-        // An undo to a moment has its first objects already.
+        // A root of an undo to a moment has no revision, and is in the plan already.
         if deletion.moment.revision == 0 {
             return;
         }
@@ -273,7 +273,7 @@ impl<'a> DependentSearch<'a> {
         let key = deletion.key.clone();
         let chosen = changes.imply(&key, deletion.moment.revision);
         let writes = match start {
-            // The later writes of a terminating object are no changes. An edit among them is a conflict.
+            // Choose only the first write. An edit among the terminating object's later writes is a conflict.
             DeletionStart::At(began) => {
                 chosen.revisions.retain(|revision| *revision != deletion.moment.revision);
                 vec![began]
@@ -294,7 +294,7 @@ impl<'a> DependentSearch<'a> {
         }
     }
 
-    /// Reads the deletions that may follow from these. A user who may not read all objects gets those of the selection.
+    /// Reads the deletions that may follow from `causes`. If the user may not read them, it only adds a note.
     async fn read_later(&mut self, causes: &[KeyDeletion]) -> Result<(), ClientError> {
         let Some(since) = causes.iter().map(|cause| cause.began - 1).min() else { return Ok(()) };
         let UndoScope { selection, kind, now, .. } = &self.scope;
@@ -302,7 +302,7 @@ impl<'a> DependentSearch<'a> {
             return Ok(());
         }
 
-        // The search for terminating objects passes all keys, so that of a namespace stays within it.
+        // The search for terminating objects scans every key, so it is limited to one namespace if possible.
         let wide = nearby(selection, causes);
         let homes = causes.iter().map(|cause| selection.registry.parse(&cause.key).and_then(|it| it.own_namespace()));
         let narrow = match Vec::from_iter(HashSet::<_>::from_iter(homes)).as_slice() {
@@ -331,7 +331,7 @@ impl<'a> DependentSearch<'a> {
             if facts.is_opaque {
                 causes.extend(workloads_of(&selection.registry, &deletion.key).into_iter().map(DeletionCause::Key));
             }
-            // The apiserver deletes a Service's Endpoints with it, and no controller writes a person's again.
+            // The apiserver deletes a Service's Endpoints with it, and no controller recreates hand-written ones.
             if let Some(ObjectKey { folder: "services/endpoints", namespace: Some(namespace), name }) =
                 selection.registry.parse(&deletion.key)
                 && deletion.upkeep(selection).is_none()
@@ -347,7 +347,7 @@ impl<'a> DependentSearch<'a> {
         Ok(())
     }
 
-    /// The deletions that followed from one, as far as the undo takes them back.
+    /// The deletions that followed from `cause`, and that the undo reverses too.
     async fn effects_of(&mut self, cause: &KeyDeletion) -> Result<Vec<KeyDeletion>, ClientError> {
         let UndoScope { selection, kind, dependents, changes, now, .. } = &self.scope;
         let registry = &selection.registry;
@@ -425,12 +425,12 @@ impl<'a> DependentSearch<'a> {
 
 /// How a deletion began.
 enum DeletionStart {
-    /// With this revision, which removed the key or set a readable mark.
+    /// It began with this revision, which removed the key or set a readable mark.
     At(i64),
-    /// With these writes before the removal.
+    /// It began with these writes before the removal.
     Writes(Vec<i64>),
-    /// Probably with these.
+    /// It probably began with these writes.
     Guess(Vec<pb::Moment>),
-    /// With these writes, or after them.
+    /// It began either with these writes or after them.
     Unknown(RevisionSet),
 }

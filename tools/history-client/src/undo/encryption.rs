@@ -1,8 +1,8 @@
 //! Leaves out values whose encryption no longer fits their resource.
 //!
 //! One value that an apiserver cannot decrypt fails every list of its resource. The store does not know the apiserver's
-//! configuration, so the stored values are the evidence: the newest write shows the key in use, and every living value
-//! shows a key that can still be read.
+//! configuration, so it infers it from the stored values. The newest write shows the encryption key in use, and every
+//! living value shows a key that can still be read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,32 +16,32 @@ use crate::client::{changes_request, if_permitted};
 use crate::history::selection::with_prefix;
 use crate::{ApiClient, KubeRegistry, UndoScope, pb};
 
-/// The changes of a resource among which its newest write is looked for.
+/// The number of a resource's latest changes that are searched for its newest write.
 const LATEST_CHANGES: u64 = 64;
 
-/// The key of a value; `None` for plaintext.
+/// The encryption key of a value; `None` for plaintext.
 type Encryption = Option<EncryptionKey>;
 
-/// What the values of one resource show.
+/// The encryption keys that the values of one resource use.
 #[derive(Default)]
 pub(super) struct ResourceKeys {
     /// The encryption keys of the values that the undo would write.
     planned: BTreeSet<Encryption>,
     /// The encryption keys of the living values that were read.
     living: BTreeSet<Encryption>,
-    /// The revision and the key of the newest write that is known.
+    /// The revision and the encryption key of the newest known write.
     pub(super) newest: (i64, Encryption),
-    /// The user may not read all values.
+    /// True if the user lacks the permission to read all values.
     is_unchecked: bool,
 }
 
-/// `None` unless the action writes an object.
+/// The encryption of the value that an action writes; `None` unless it writes an object.
 fn encryption_of(registry: &KubeRegistry, action: &KeyAction) -> Option<Encryption> {
     let is_object = action.facts.is_of_apiserver() && !registry.folder(&action.key).is_empty();
     (is_object && !action.deletes()).then(|| action.planned.as_ref()?.encryption.clone())
 }
 
-/// By the folders that the actions write to.
+/// Reads the encryption keys of each folder that the actions write to.
 pub(super) async fn read_keys(
     client: &ApiClient,
     scope: &UndoScope,
@@ -85,7 +85,7 @@ impl ResourceKeys {
         let latest = pb::VersionsRequest { limit: LATEST_CHANGES, newest_first: true, ..all };
         let mut changes = client.versions(latest).await?;
         while let Some(change) = changes.next().await? {
-            // A deleted value may show a rotation too.
+            // A deleted value may reveal a key rotation too.
             if let Some(version) = change.after.or(change.before).filter(|version| !version.value.is_empty()) {
                 self.record_write(version.mod_revision, EncryptionKey::of(&version.value));
             }
@@ -111,7 +111,7 @@ impl ResourceKeys {
         }
     }
 
-    /// What the user should know about the values that are written.
+    /// A note for the user about the encryption of the written values, if one is needed.
     pub(super) fn note(&self, folder: &str) -> Option<String> {
         let resource = escaped_line(resource_name(folder));
         if self.is_unchecked {
@@ -129,7 +129,7 @@ impl ResourceKeys {
         let is_unconfirmed = self.planned.contains(current) && !self.living.contains(current);
         let how = match current {
             Some(key) => format!("under the key {key}, which the apiserver must still have"),
-            // Most clusters encrypt no other resource.
+            // Note plaintext only for Secrets, because most clusters encrypt no other resource.
             None if folder == "secrets" => "in plaintext".to_owned(),
             None => return None,
         };

@@ -1,5 +1,5 @@
-//! Orders the objects of an undo: each behind its owners, and no workload in an earlier transaction than its data or
-//! its ServiceAccount.
+//! Orders the objects of an undo: each after its owners, and no workload in an earlier transaction than its data or its
+//! ServiceAccount.
 //!
 //! 1. CustomResourceDefinitions.
 //! 2. Namespaces, each in one transaction with its owners, its ServiceAccount `default` and its ConfigMap
@@ -20,32 +20,32 @@ use super::key_action::{KeyAction, UndoStage};
 use crate::KubeRegistry;
 use crate::history::facts::contains_data;
 
-/// The objects that start pods. One that arrives before its claim or Secret would get an empty one.
+/// The types that start pods. A workload that arrives before its claim or Secret would get an empty one.
 pub(super) const WORKLOADS: [&str; 8] =
     ["statefulsets", "deployments", "replicasets", "daemonsets", "jobs", "cronjobs", "controllers", "pods"];
 
-/// What an owner and its dependents are, in the order of writing.
+/// The kind of a *family*, which is an owner with its dependents. The variants are in the order of writing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FamilyRank {
     Account,
     Data,
-    /// Neither data, nor anything that makes them.
+    /// Objects that neither are data nor create any.
     #[default]
     Passive,
-    /// Their owners are unknown, so they come just before the likely ones.
+    /// Opaque data. Its owners are unknown, so it comes just before the likely owners.
     OpaqueData,
-    /// A custom resource, whose operator would make missing data anew.
+    /// A custom resource that owns data, which its operator would recreate if it were missing.
     OperatedData,
     DataAndWorkload,
     /// A workload or a custom resource.
     Active,
     /// An object that cannot be read may have any other as its owner.
     Opaque,
-    /// A token follows its ServiceAccount, also one that has an owner.
+    /// A ServiceAccount's token. It comes last, so that it also follows a ServiceAccount that has an owner.
     Token,
 }
 
-/// What a branch of a family has, in the order of writing.
+/// Whether a branch of a family has data and workloads. The variants are in the order of writing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum BranchRank {
     Data,
@@ -64,21 +64,21 @@ impl BranchRank {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ActionGroup<R> {
     pub(super) rank: R,
-    /// The creation of the first object, if it is opaque: an owner is older than its dependents.
+    /// The `create_revision` of the first object, if it is opaque. It orders an owner before its younger dependents.
     created: i64,
     /// The index of the first object.
     nth: usize,
 }
 
-/// What an object and its dependents are.
+/// Whether an object and its dependents include data or a workload.
 #[derive(Clone, Copy, Default)]
 struct Contents {
     has_data: bool,
     has_workload: bool,
 }
 
-/// Sorts actions that follow their owners already. Each joins the stage and family of its last owner: a controller that
-/// saw the owner alone would make the object anew.
+/// Sorts actions that already come after their owners. Each joins the stage and family of its last owner, because a
+/// controller that saw the owner alone would recreate the object.
 pub(super) fn sort(registry: &KubeRegistry, actions: &mut [KeyAction]) {
     advance_owners(actions);
 
@@ -128,7 +128,8 @@ fn family_rank(registry: &KubeRegistry, first: &KeyAction, contents: Contents) -
     }
 }
 
-/// Moves the owners of a namespace or a definition into its stage. Otherwise it would follow them, behind its own objects.
+/// Moves the owners of a namespace or a definition into its stage. Otherwise it would have to wait for those owners,
+/// and be written after its own objects.
 fn advance_owners(actions: &mut [KeyAction]) {
     let mut needed_by = HashMap::<String, UndoStage>::new();
     for action in actions.iter_mut().rev().filter(|action| !action.deletes()) {

@@ -30,7 +30,7 @@ impl KeyFinding {
     }
 }
 
-/// Visits each key of `selection` that was written since the moment. That may be another selection than the scope's.
+/// Visits each key of `selection` that was written since the moment. `selection` may differ from the scope's.
 pub(super) async fn each_difference(
     client: &ApiClient,
     scope: &UndoScope,
@@ -61,7 +61,7 @@ pub(super) async fn each_difference(
             }
             continue;
         }
-        // A key that looks new may have had an earlier life, which is not kept.
+        // A key that looks new may have existed before, in versions that are not kept.
         let looks_new = change.after.as_ref().is_some_and(|living| living.create_revision > scope.to);
         let is_wanted = (change.before.is_some() && scope.changed) || (looks_new && scope.delete_new);
         if (change.after.is_none() || is_wanted) && !selection.is_ephemeral(&key) {
@@ -69,7 +69,7 @@ pub(super) async fn each_difference(
         }
     }
 
-    // An object that was terminating then returns as it was before.
+    // An object that was terminating at the moment returns as it was before its deletion began.
     for key in terminating {
         let floor = client.floor_of(&key).await?;
         visit(if let Some(began) = marked_at(client, &key, scope.to, floor).await? {

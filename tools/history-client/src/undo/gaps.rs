@@ -1,6 +1,6 @@
 //! Names the selected keys and folders whose history lacks a part of an undo's period.
 //!
-//! Nothing tells what a gap had. So the undo counts as incomplete, even if no key in the gap has changed.
+//! Nothing records what a gap has lost. So the undo counts as incomplete, even if no key in the gap has changed.
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use super::left_out::LossReason;
 use crate::client::if_permitted;
 use crate::{ApiClient, ClientError, KeySelection, UndoScope, pb};
 
-/// The gaps of a selection that reach above a revision. That of plain keys hides no object.
+/// The gaps of a selection that end above `revision`. The gap of plain keys does not count for a selection of objects.
 pub(super) async fn above(
     client: &ApiClient,
     selection: &KeySelection,
@@ -26,7 +26,8 @@ pub(super) fn loss(gap: &pb::Gap) -> (Bytes, LossReason) {
     (gap.key.clone(), LossReason::Gap(gap.begins))
 }
 
-/// `--since` begins where the history of plain keys does, and a key that exists needs no old value.
+/// The gaps that may hide a deletion after `since`. The gap of plain keys is skipped, because `--since` begins where
+/// their history does. So is that of a single key that exists, which needs no old value.
 pub(super) async fn of_deletions(
     client: &ApiClient,
     selection: &KeySelection,
@@ -42,7 +43,7 @@ pub(super) async fn of_deletions(
     Ok(lost)
 }
 
-/// A backup that has the moment needs none of the changes since.
+/// The gaps that affect an undo to a moment. There are none if a backup covers that moment.
 pub(super) async fn of_moment(
     client: &ApiClient,
     scope: &UndoScope,

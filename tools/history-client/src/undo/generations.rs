@@ -1,4 +1,4 @@
-//! Finds the generations that clients may have seen of the objects that an undo brings back.
+//! Finds the highest generation that clients may have seen of each restored object.
 
 use std::collections::HashMap;
 
@@ -12,7 +12,7 @@ use crate::history::batch_entry::folder;
 use crate::history::facts::ObjectFacts;
 use crate::{ApiClient, ClientError, KubeRegistry, UndoScope, pb};
 
-/// Raises `highest_generation` of the deleted and terminating objects, which are in key order.
+/// Raises `highest_generation` of the deleted and terminating objects. `actions` must be in key order.
 pub(super) async fn find_highest(
     client: &ApiClient,
     scope: &UndoScope,
@@ -31,7 +31,7 @@ pub(super) async fn find_highest(
     Ok(())
 }
 
-/// The highest generation of each key after a revision, from one stream.
+/// The highest generation of each key after the revision `since`. It reads all keys in one stream.
 async fn highest_since(
     client: &ApiClient,
     scope: &UndoScope,
@@ -58,7 +58,7 @@ pub(super) fn needs_edit(action: &KeyAction) -> bool {
     action.revives.is_some() && (action.highest_generation > action.facts.generation || action.facts.is_terminating)
 }
 
-/// An object that returns loses the marks of its deletion, and its generation goes above every later one.
+/// Edits a restored object: removes the marks of its deletion, and raises its generation above every later one.
 pub(super) fn revived(registry: &KubeRegistry, action: &KeyAction, value: Bytes) -> Result<Bytes, ClientError> {
     if !needs_edit(action) {
         return Ok(value);
@@ -68,7 +68,7 @@ pub(super) fn revived(registry: &KubeRegistry, action: &KeyAction, value: Bytes)
     let generation = (highest > action.facts.generation).then_some(highest.saturating_add(1));
     let value = edited(&value, ObjectEdit { generation, living: None })
         .ok_or_else(|| format!("{} cannot be edited", escaped_line(&action.key)))?;
-    // No earlier version is kept, and an apiserver admits no object to a namespace in the phase Terminating.
+    // The version before the deletion is not kept. Reset the phase, because `Terminating` admits no new objects.
     if action.facts.is_terminating && registry.folder(&action.key) == NAMESPACES {
         return Ok(active_namespace(&value).unwrap_or(value).into());
     }

@@ -1,6 +1,6 @@
 //! Keeps the records of a Helm release consistent: an old record is not put back while a newer one stays.
 //!
-//! Otherwise both would be `deployed`, and the next upgrade would reuse the newer record's values.
+//! Otherwise both records would be `deployed`, and the next upgrade would reuse the newer record's values.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -17,7 +17,7 @@ fn rewritten_record(action: &KeyAction) -> Option<(&str, u64)> {
     if action.guard != 0 && !action.deletes() { release_of(&action.key) } else { None }
 }
 
-/// The living records that were written since the undo's moment, of the releases that the actions rewrite.
+/// The living records that were written since the undo's moment, for each release that the actions rewrite.
 pub(super) async fn recent_records(
     client: &ApiClient,
     scope: &UndoScope,

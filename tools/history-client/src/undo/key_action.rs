@@ -14,35 +14,35 @@ use crate::{KubeRegistry, RevisionSet, SuggestedRetry, UndoScope, pb};
 #[derive(Debug, Default)]
 pub struct UndoPlan {
     pub actions: Vec<KeyAction>,
-    /// The request, with which a complete plan reads the values that it does not hold.
+    /// The request, which a complete plan uses to reread the values that it does not hold.
     pub(super) scope: Option<UndoScope>,
     /// The memory that all values would take.
     pub(super) value_bytes: usize,
-    /// Keys, each with its reason.
+    /// The keys that are not written, each with the reason.
     pub left_out: Vec<(Bytes, LeftOutReason)>,
     /// The keys that should be written, but whose values cannot be read.
     pub lost: Vec<(Bytes, LossReason)>,
     pub warnings: Vec<(Bytes, String)>,
     /// Warnings that concern a whole resource, or the whole plan.
     pub notes: Vec<String>,
-    /// The undos of the keys that may belong to this one.
+    /// Suggested commands for the keys that may belong to this undo, but are not in the plan.
     pub further: Vec<SuggestedRetry>,
-    /// The numbers of keys that the scope spares.
+    /// The numbers of changed and of new keys that stay, because the scope lacks `changed` or `delete_new`.
     pub spared_changed: usize,
     pub spared_new: usize,
-    /// The objects that differ only in the bookkeeping of controllers.
+    /// The number of objects that differ only in the bookkeeping of controllers.
     pub same_in_substance: usize,
     /// The number of actions that are written already.
     pub(super) written: usize,
-    /// The number of the next actions whose transaction got no clear answer. The server may still commit it.
+    /// The number of actions after `written` whose transaction has an unknown outcome. The server may still commit it.
     pub in_doubt: usize,
     /// The keys that the server refused for their size.
     pub too_large: Vec<Bytes>,
-    /// The objects that are not written, because their controllers were faster.
+    /// The objects that are not written, because their controllers have recreated them first.
     pub made_again: Vec<Bytes>,
     /// The revision that the plan goes back to.
     pub(super) to: i64,
-    /// The types in which no action may take the address of another object.
+    /// The Services and Nodes whose addresses are checked again before a write.
     pub(super) checked_address_users: Vec<CheckedAddressUsers>,
 }
 
@@ -51,22 +51,22 @@ pub struct UndoPlan {
 pub struct KeyAction {
     pub key: Bytes,
     pub(super) is_deletion: bool,
-    /// `None` if the plan does not hold them.
+    /// The written and the replaced value; `None` if the plan does not hold them in memory.
     pub(super) values: Option<Box<ActionValues>>,
     /// The bytes of both values.
     pub(super) value_bytes: usize,
-    /// Of the written value, and of the replaced one.
+    /// The facts of the written value, and those of the replaced one.
     pub(super) planned: Option<Box<ValueFacts>>,
     pub(super) present: Option<Box<ValueFacts>>,
-    /// Of the old value. Its uid may be empty, which saves memory: the rules read `uid`.
+    /// The facts of the old value. Their uid may be emptied to save memory; the rules use the action's `uid`.
     pub(super) facts: ObjectFacts,
-    /// A revision at which the key had the value. Unlike `mod_revision`, it lies within the kept history.
+    /// A revision at which the key had the old value. Unlike `mod_revision`, it lies within the kept history.
     pub(super) as_of: i64,
-    /// The revision that had written the value.
+    /// The revision that wrote the old value.
     pub(super) mod_revision: i64,
     /// The first write of the deletion that the action reverses.
     pub(super) deleted: Option<pb::Moment>,
-    /// The changes that the action reverses, if the undo goes by changes.
+    /// The changes that the action reverses; `None` in an undo to a moment.
     pub(super) reverses: Option<RevisionSet>,
     /// The highest generation of the value and of all later writes.
     pub(super) highest_generation: i64,
@@ -83,18 +83,18 @@ pub struct KeyAction {
     pub(super) revives: Option<i64>,
     /// The action brings a RoleBinding or a ClusterRoleBinding back.
     pub(super) returns_binding: bool,
-    /// For a deletion: the revisions whose undo gives the key its earlier life instead.
+    /// For a deletion: the revisions whose undo would restore the key's previous incarnation instead.
     pub(super) with_earlier_life: Option<Box<RevisionSet>>,
     /// The uid that the object has after the action.
     pub(super) uid: String,
     pub(super) stage: UndoStage,
-    /// An owner and its dependents.
+    /// The action's group of an owner and its dependents.
     pub(super) family: ActionGroup<FamilyRank>,
-    /// Within a family, a workload and the data that it owns.
+    /// The action's group within its family: a workload and the data that it owns.
     pub(super) branch: ActionGroup<BranchRank>,
     /// Its index before the sort by stage, family and branch, which decides a tie.
     pub(super) position: usize,
-    /// Set until the object has its owners, if its first write lacks them.
+    /// Set while the object's `ownerReferences` await a second write; see `late_owners.rs`.
     pub(super) late_owners: Option<Box<LateOwners>>,
 }
 
@@ -102,7 +102,7 @@ pub struct KeyAction {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum UndoStage {
     Definition,
-    /// A namespace and what it has of `MADE_AT_ONCE`, which share a transaction.
+    /// A namespace and its objects of `MADE_AT_ONCE`, which share a transaction.
     Namespace(String),
     #[default]
     Content,

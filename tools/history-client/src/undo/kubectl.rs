@@ -1,4 +1,4 @@
-//! Spells the actions of a plan as kubectl commands, which pass admission control and Kubernetes' audit log.
+//! Prints the actions of a plan as kubectl commands, which go through admission control and Kubernetes' audit log.
 //!
 //! A patch tests each value that it replaces, so it fails if that field has changed since.
 
@@ -17,7 +17,7 @@ use crate::history::bookkeeping::MANAGERS;
 use crate::history::facts::{ObjectFacts, text};
 use crate::history::story::UNKNOWN_FIELD;
 
-/// Linux allows an argument 128 KiB. A longer patch goes through a pipe.
+/// Linux limits an argument to 128 KiB, so a patch above this size goes through a pipe.
 const ARGUMENT_BYTES_MAX: usize = 100 << 10;
 
 /// Why an action has no command.
@@ -36,7 +36,7 @@ pub enum NoCommand {
 }
 
 impl KeyAction {
-    /// One line for a shell.
+    /// The action as a one-line shell command.
     pub fn kubectl_command(&self, registry: &KubeRegistry) -> Result<String, NoCommand> {
         let key = registry.parse(&self.key).ok_or(NoCommand::Unreadable)?;
         let mut resource = resource_name(key.folder);
@@ -49,13 +49,13 @@ impl KeyAction {
         let Some(value) = self.value() else {
             let target = target(&resource);
             let tests = quoted(escaped_json(&self.tests_before_deletion(), false));
-            // `sh -e` goes on after a failure before `&&`.
+            // `|| false` makes `sh -e` stop, which it does not do for a failure before `&&`.
             return Ok(format!("kubectl patch {target} --type=json -p {tests} && kubectl delete {target} || false"));
         };
         let new = readable(value)?;
         let old = self.replaced().map(|living| readable(living)).transpose()?;
         if let Some((group, version)) = text(&new, "/apiVersion").split_once('/') {
-            // The paths are those of the stored version.
+            // Name the stored API version, because the patch has that version's paths.
             resource = format!("{}.{version}.{group}", resource.split('.').next().unwrap_or_default());
         }
 
@@ -77,7 +77,7 @@ impl KeyAction {
         Ok(format!("{command} -p {patch}"))
     }
 
-    /// A patch that changes nothing, and fails if the object was edited or made anew. A new status may pass.
+    /// A patch that changes nothing, and fails if the object was edited or recreated. A change of status may pass.
     fn tests_before_deletion(&self) -> Value {
         let living = ObjectFacts::of(self.replaced().map_or(&[], |living| living));
         if living.generation == 0 {
@@ -137,7 +137,7 @@ fn add_operations(patch: &mut Vec<Value>, path: &str, old: Option<&Value>, new: 
             }
         }
         _ => {
-            // An apiserver may serve an empty list as null. To it, a missing field equals null too.
+            // An apiserver may serve an empty list as null, so skip its test. A missing field equals null there.
             if old != Some(&json!([])) {
                 patch.push(test(path, old.unwrap_or(&Value::Null)));
             }

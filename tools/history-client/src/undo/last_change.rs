@@ -13,9 +13,9 @@ use crate::{ApiClient, ChangeStory, ClientError, KeySelection, RevisionSet, pb};
 pub struct LastChange {
     pub kind: LastChangeKind,
     pub moment: pb::Moment,
-    /// As in `changed by kubectl-set`.
+    /// A short description, such as `changed by kubectl-set`.
     pub headline: String,
-    /// The value that it has replaced or deleted is not kept.
+    /// True if the value that the change has replaced or deleted is not kept.
     pub lacks_old_value: bool,
     /// The later puts of a plain key that repeated its value, newest first. They are undone with it.
     repeats: Vec<i64>,
@@ -31,10 +31,10 @@ pub enum LastChangeKind {
     Deletion,
     /// The key was created, and not edited since.
     Creation,
-    /// The key was created again after an earlier life that is kept, and not edited since. Contains the revision at
-    /// which the earlier deletion began.
+    /// The key was deleted, recreated and not edited since, and its deleted version is kept. The number is the revision
+    /// at which that deletion began.
     Replacement(i64),
-    /// The key got its earlier life back, and was not edited since.
+    /// The deleted key was restored, and not edited since.
     Restoration,
     /// The object was restored while it was terminating, and not edited since.
     Revival,
@@ -43,7 +43,7 @@ pub enum LastChangeKind {
 }
 
 impl LastChange {
-    /// For one key, or a namespace. `None` if it has no history.
+    /// Finds the last change of the named key, which may be a namespace's. Returns `None` if the key has no history.
     pub async fn find(
         client: &ApiClient,
         selection: &KeySelection,
@@ -63,11 +63,11 @@ impl LastChange {
                 (None, Some(after)) if after.version == 1 => {
                     Some(kind_of_creation(client, &story.change, changes.next().await?).await?)
                 }
-                // It may have been an edit, so no earlier one is the last.
+                // The earlier version is not kept. The write may have been an edit, so the search stops here.
                 (None, _) => Some(LastChangeKind::Unknown),
                 (Some(before), _) if is_terminating(before) => Some(LastChangeKind::Revival),
                 _ if story.is_autoscaling(client, &selection.registry).await? => None,
-                // The plan names a corrupt version.
+                // A corrupt version counts as an edit, so that the plan reports it.
                 (Some(_), _) if is_corrupt || story.is_edit() => Some(LastChangeKind::Edit),
                 _ => None,
             };
@@ -91,8 +91,8 @@ impl LastChange {
         Ok(oldest.map(|last| LastChange { repeats, ..last }))
     }
 
-    /// The revisions that undo it. A key that was made anew gets its earlier life back. A namespace or definition only
-    /// gets its objects back, and stays as it was made.
+    /// The revisions to undo. A recreated key gets its deleted version back. A recreated namespace or definition stays
+    /// as it is, and only gets its objects back.
     pub async fn revisions(&self, client: &ApiClient, selection: &KeySelection) -> Result<RevisionSet, ClientError> {
         let own = self.own_revisions();
         Ok(match self.kind {
@@ -103,19 +103,19 @@ impl LastChange {
             LastChangeKind::Replacement(deleted) if selection.is_container(&self.key) => {
                 RevisionSet::span(deleted, deleted)
             }
-            // The revisions between the two belong to the deletion.
+            // The key's revisions between these two belong to the deletion.
             LastChangeKind::Replacement(deleted) => RevisionSet::span(deleted, own.last()),
             _ => own,
         })
     }
 
-    /// Without the end of an earlier life.
+    /// The revisions of the change itself, without any deletion that preceded a recreation.
     pub fn own_revisions(&self) -> RevisionSet {
         RevisionSet::span(self.moment.revision, self.repeats.first().copied().unwrap_or(self.moment.revision))
     }
 
-    /// For an edit: the revision at which the deletion of the key's earlier life began, if a tool has made it again and
-    /// that life is kept.
+    /// For an edit of a key that was deleted and recreated: the revision at which that deletion began, if the deleted
+    /// version is kept.
     pub async fn earlier_deletion(
         &self,
         client: &ApiClient,
@@ -127,7 +127,7 @@ impl LastChange {
         }
     }
 
-    /// For a deletion, also a stopped one, the revision of its first readable write.
+    /// The revision of a deletion's first readable write, even if the deletion was stopped.
     pub async fn deletion_start(&self, client: &ApiClient) -> Result<i64, ClientError> {
         assert!(matches!(self.kind, LastChangeKind::Deletion | LastChangeKind::Revival));
         deletion_start(client, &self.key, self.moment.revision).await

@@ -21,11 +21,11 @@ use crate::client::READS_AT_ONCE;
 use crate::history::facts::ObjectFacts;
 use crate::{ApiClient, ClientError, KeySelection, SuggestedRetry, UndoPlan, UndoScope};
 
-/// The time that the collector gets to see the objects.
+/// The time that the garbage collector gets to see the restored objects.
 const DELAY: Duration = Duration::from_secs(2);
-/// It looks for new types every 30 seconds.
+/// The delay for an object whose definition is restored too: the collector looks for new types every 30 seconds.
 const NEW_TYPE_DELAY: Duration = Duration::from_secs(35);
-/// Controllers write the status of a restored object meanwhile.
+/// The most attempts to add the owners. Controllers write a restored object's status meanwhile, which fails an attempt.
 const ATTEMPTS_MAX: usize = 20;
 
 /// The owners that an action adds after its first write.
@@ -36,7 +36,7 @@ pub(super) struct LateOwners {
     pub(super) delay: Duration,
 }
 
-/// Marks the actions. An owner that lives counts too: an earlier undo may have restored it.
+/// Marks the actions that get their owners late. A living owner counts too: an earlier undo may have restored it.
 pub(super) async fn mark(client: &ApiClient, scope: &UndoScope, actions: &mut [KeyAction]) -> Result<(), ClientError> {
     let selection = &scope.selection;
     let written = || actions.iter().filter(|action| !action.deletes());
@@ -44,7 +44,7 @@ pub(super) async fn mark(client: &ApiClient, scope: &UndoScope, actions: &mut [K
     let is_definition =
         |action: &&KeyAction| action.guard == 0 && selection.registry.folder(&action.key) == DEFINITIONS;
     let definitions: HashSet<Bytes> = written().filter(is_definition).map(|action| action.key.clone()).collect();
-    // An opaque object hides its owners. Operators often make Secrets, so each custom resource may own it.
+    // An opaque object hides its owners. Operators often create Secrets, so any custom resource may own it.
     let has_opaque = written().any(|action| action.guard == 0 && action.facts.is_opaque);
     let is_custom =
         |action: &KeyAction| selection.registry.parse(&action.key).is_some_and(|key| key.definition().is_some());
@@ -70,8 +70,8 @@ impl UndoPlan {
         self.actions.iter().any(|action| action.late_owners.is_some())
     }
 
-    /// Waits, and gives the written objects their owners. Returns the revision of the last write, or 0 without one.
-    /// It may be repeated, and may follow a write that was cancelled: it looks at each object first.
+    /// Waits, and gives the written objects their owners. Returns the revision of the last write, or 0 without one. It
+    /// reads each object first, so it is safe to repeat, and to call after a cancelled write.
     pub async fn add_owners(&mut self, client: &ApiClient) -> Result<i64, ClientError> {
         if !self.has_late_owners() {
             return Ok(0);
@@ -93,7 +93,7 @@ impl UndoPlan {
         Ok(newest)
     }
 
-    /// A command for each object that may be written and still lacks its owners.
+    /// A suggested command for each object that may have been written, and still lacks its owners.
     pub fn ownerless(&self, selection: &KeySelection) -> Vec<SuggestedRetry> {
         let waiting =
             self.actions.iter().take(self.written + self.in_doubt).filter(|action| action.late_owners.is_some());
@@ -111,7 +111,7 @@ async fn write_owners(client: &ApiClient, action: &KeyAction, to: i64) -> Result
     let whole = action.value().expect("only a put has owners");
     let key = escaped_line(&action.key);
     for _ in 0..ATTEMPTS_MAX {
-        // The check names an object that was deleted or replaced meanwhile.
+        // The verification after the undo reports an object that was deleted or replaced meanwhile.
         let Some(living) = client.get(action.key.clone(), 0).await? else { return Ok(0) };
         let facts = ObjectFacts::of(&living.value);
         let is_adopted = action.facts.owner_uids().all(|owner| facts.owner_uids().any(|known| known == owner));

@@ -2,8 +2,8 @@
 //!
 //! The collector deletes a restored workload with a restored owner if it sees one of the workload's dependents first
 //! (see `late_owners`). An opaque workload cannot return without its `ownerReferences`, so its dependents wait instead.
-//! They are opaque too, but their names tell: the ReplicaSet `web-7fc574699b` belongs to the Deployment `web`.
-//! Meanwhile the workload's controller may make the current rollout anew, from the same template. That one stays.
+//! They are opaque too, but their names show the owner: the ReplicaSet `web-7fc574699b` belongs to the Deployment
+//! `web`. Meanwhile the workload's controller may recreate the current rollout from its template, which then stays.
 //!
 //! The rollouts of a StatefulSet do not wait. Without them, its controller would ignore the partition of an unfinished
 //! update, and start every pod from the new template.
@@ -26,12 +26,12 @@ use crate::{ApiClient, KubeRegistry, UndoPlan, UndoScope};
 
 const REPLICA_SETS: &str = "replicasets";
 
-/// The revision at which the newest custom resource of each namespace was created. The empty name stands for the cluster.
+/// By namespace, the revision at which the newest custom resource was created. The empty name is cluster-wide.
 #[derive(Default)]
 pub(super) struct PossibleOwners(HashMap<String, i64>);
 
 impl PossibleOwners {
-    /// The living ones, if an opaque rollout returns: an earlier undo may have restored its owner.
+    /// Reads the living custom resources if an opaque rollout is restored, as an earlier undo may have restored one.
     pub(super) async fn read(client: &ApiClient, scope: &UndoScope, actions: &[KeyAction]) -> Result<Self, Status> {
         let registry = &scope.selection.registry;
         let mut owners = PossibleOwners::default();
@@ -54,7 +54,7 @@ impl PossibleOwners {
         }
     }
 
-    /// True if a custom resource that can own the object is newer than a revision.
+    /// True if a custom resource that could own the object was created after the revision `since`.
     fn have_returned(&self, registry: &KubeRegistry, key: &[u8], since: i64) -> bool {
         let namespace = registry.parse(key).and_then(|object| object.namespace).unwrap_or_default();
         [namespace, ""].into_iter().any(|name| self.0.get(name).is_some_and(|created| *created > since))
@@ -76,7 +76,7 @@ pub(super) fn defer(scope: &UndoScope, plan: &mut UndoPlan, mut owners: Possible
         }
     }
 
-    // Only `--force` restores opaque pods. These would arrive before their owners, which may get other uids.
+    // Leave out these rollouts' pods (`--force` only): they would precede their owners, which may get other uids.
     plan.leave_out(|action| {
         if registry.folder(&action.key) != "pods" || action.guard != 0 || scope.selection.names(&action.key) {
             return None;

@@ -1,6 +1,6 @@
-//! The rule of every bulk writer for a key that has or had a lease.
+//! How commands that write many keys treat a key that has or had a lease.
 //!
-//! Such a key is a lock or a sign of life, and only its holder should write it. An old value under the living lease names
+//! Such a key is a lock or a heartbeat, and only its holder should write it. An old value under the living lease names
 //! the wrong holder. An old value without a lease never expires. A deletion frees a lock whose holder does not notice.
 
 /// What a writer does about such keys. The flag `--leased` chooses `Write`; naming the key or `--force` does not.
@@ -10,7 +10,7 @@ pub enum LeasedKeys {
     Write,
 }
 
-/// Why a key is withheld. It prints as the words behind the key.
+/// Why a key is withheld. Its text is printed after the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeaseObjection {
     #[error("{}; --leased writes it", self.cause())]
@@ -29,7 +29,7 @@ impl LeaseObjection {
 }
 
 impl LeasedKeys {
-    /// Takes the leases of the version to write and of the living one. 0 stands for no lease, and for no version.
+    /// Decides from the lease ids of the version to write and of the living one. 0 means no lease, or no version.
     pub fn objection(self, wanted_lease: i64, living_lease: i64) -> Option<LeaseObjection> {
         match self {
             LeasedKeys::Write => None,

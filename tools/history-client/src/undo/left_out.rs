@@ -15,7 +15,7 @@ use crate::history::key_parts::KeyParts;
 use crate::pb;
 use crate::{KeySelection, RevisionSet, UndoPlan, UndoScope};
 
-/// Up to this many keys are listed one by one, if the user may have expected them back.
+/// Up to this many keys are listed one by one, if the user may have expected them to be restored.
 const LISTED_MAX: usize = 3;
 
 /// Why a key is not written.
@@ -25,58 +25,58 @@ pub enum LeftOutReason {
     Lease,
     Repaired,
     Leased(LeaseObjection),
-    /// A Job or a pod that was cleaned up.
+    /// The object is a finished Job or pod, which was cleaned up.
     Finished,
-    /// With the kind and name of an owner whose deletion did not take the object.
+    /// The object has this owner (kind and name), but was not deleted with it.
     Owned(String),
-    /// With the kind and name of the controller.
+    /// This controller (kind and name) owns the object.
     Controlled(String),
-    /// With the kinds and names of the owners.
+    /// The object's owners, listed by kind and name, are gone.
     OwnerGone(String),
-    /// The same for an object that the user has selected.
+    /// Like `OwnerGone`, for an object that the user has selected.
     Orphan(String),
     Excepted,
-    /// With what later writes did. They have left nothing of the change.
+    /// Later writes have replaced the whole change. The text says what they did.
     Spared(String),
-    /// With the key of its namespace or definition.
+    /// The object's namespace or definition, which has this key, is deleted.
     ContainerGone(Bytes),
     Unreadable,
     NameTaken,
     OtherVersion,
-    /// An opaque pod, Job or endpoint.
+    /// The object is an opaque pod, Job or endpoint, which may have finished or have a controller.
     MayBeRoutine,
-    /// An opaque object that was written beside a chosen run of Helm.
+    /// The object is opaque, and was written during a chosen run of Helm.
     MayBeOfRelease,
-    /// An object that went with its namespace, below another prefix.
+    /// The object was deleted with its namespace, but lies below another apiserver's prefix.
     Elsewhere,
-    /// An opaque namespace that lives.
+    /// The object is an opaque namespace that exists, and may still be terminating.
     MayBeTerminating,
-    /// Another claim has its key now. With the name of its old volume.
+    /// A new claim has the key now. The text is the name of the old claim's volume.
     ClaimMadeAgain(Option<String>),
     /// The write would change the binding of a claim or a volume.
     Rebound,
-    /// With the namespace and name of the Service that uses the address.
+    /// Another Service or Node uses the address. The text is its namespace and name.
     AddressTaken(UniqueAddress, String),
     RetiredKey(EncryptionKey),
     Plaintext,
-    /// With what later writes did to the same fields.
+    /// Later writes have changed the same fields. The text says what they did.
     Conflict(String),
     Refused(ApiRefusal),
     /// The undo would delete a namespace, a definition, a volume, a claim, or an owner of one.
     ContainsData,
-    /// With the number of the Helm release's record that stays.
+    /// A newer record of the Helm release, which has this number, stays.
     NewerRelease(u64),
-    /// The record would go back into the middle of a run of Helm.
+    /// The record would go back to a version from the middle of a run of Helm.
     UnfinishedRelease,
-    /// With the key of an object whose chosen change stays.
+    /// The object with this key keeps its chosen change, and may need the object that is left out.
     MayBeNeeded(Bytes),
-    /// With the key of a volume claim that the workload needs.
+    /// The workload needs the volume claim with this key, which is gone.
     ClaimGone(Bytes),
-    /// With the name of the volume whose data were deleted with its claim.
+    /// The data of the volume with this name was deleted with its claim.
     Reclaimed(String),
-    /// The undo would delete an object that this workload names. With the revisions that restore its earlier life.
+    /// The undo would delete an object that this workload uses. Undoing the revisions restores its predecessor.
     InUse(String, Option<RevisionSet>),
-    /// With the revisions of the writes that an opaque object got before its deletion.
+    /// An opaque object got writes at these revisions, which may be edits or the start of its deletion.
     UnknownStart(RevisionSet),
 }
 
@@ -91,7 +91,8 @@ impl ObjectFacts {
         })
     }
 
-    /// The reason why this object stays deleted, now that another has its key. A new claim is no work of its user.
+    /// The reason why this object stays deleted, now that another has its key. A recreated claim is withheld, not
+    /// spared: no user has chosen the new one.
     pub(super) fn replacement(&self, folder: &str) -> LeftOutReason {
         match folder {
             CLAIMS => LeftOutReason::ClaimMadeAgain(self.volume.clone().filter(|name| !name.is_empty())),
@@ -99,7 +100,7 @@ impl ObjectFacts {
         }
     }
 
-    /// The reason not to write this version over a living one: it would part a claim from its volume.
+    /// The reason not to write this version over a living one: it would separate a claim from its volume.
     pub(super) fn binding_objection(&self, living: &ObjectFacts, folder: &str) -> Option<LeftOutReason> {
         let is_rebound = self.uid != living.uid || self.volume != living.volume || self.claim_uid != living.claim_uid;
         match folder {
@@ -115,7 +116,7 @@ impl ObjectFacts {
 pub struct Explanation {
     pub key: String,
     pub cause: String,
-    /// For the command line. It may be empty.
+    /// The advice for the command line. It may be empty.
     pub advice: String,
 }
 
@@ -214,7 +215,7 @@ impl LeftOutReason {
         matches!(self, Self::Spared(_))
     }
 
-    /// True if nothing is lost: Kubernetes makes the object again, or has no more use for it.
+    /// True if nothing is lost: Kubernetes recreates the object, or no longer needs it.
     fn is_routine(&self) -> bool {
         matches!(self, Self::Event | Self::Lease | Self::Repaired | Self::Controlled(_) | Self::Finished)
     }
@@ -238,7 +239,7 @@ impl LeftOutReason {
         matches!(self, Self::Spared(_) | Self::ClaimMadeAgain(_))
     }
 
-    /// The words behind the number of keys that share a line. `None` if each is named.
+    /// The text that follows the count in a summary line; `None` if each key with this reason gets its own line.
     fn of_many(&self, kind: &str) -> Option<String> {
         Some(match self {
             LeftOutReason::Event => "events".to_owned(),
@@ -253,7 +254,7 @@ impl LeftOutReason {
         })
     }
 
-    /// True if the undo falls short of its request without the key.
+    /// True if leaving the key out makes the undo incomplete.
     fn is_withheld(&self) -> bool {
         self.of_many("").is_none() && !self.is_spared()
     }
@@ -269,7 +270,7 @@ impl UndoPlan {
         self.explained(LeftOutReason::is_withheld)
     }
 
-    /// The keys that others have written since, so that nothing is left to take back.
+    /// The keys that others have overwritten since, so that nothing is left to undo.
     pub fn spared_keys(&self) -> impl Iterator<Item = Explanation> {
         self.explained(LeftOutReason::is_spared)
     }
@@ -279,7 +280,7 @@ impl UndoPlan {
         self.lost.iter().map(|(key, why)| why.explain(key))
     }
 
-    /// The flags that would write the keys that a later write or a lease stands in the way of, each behind a space.
+    /// The flags that would also write the keys blocked by a later write or a lease. Each flag has a leading space.
     pub fn overriding_flags(&self) -> String {
         let has = |is_meant: fn(&LeftOutReason) -> bool| self.left_out.iter().any(|(_, why)| is_meant(why));
         let force = has(|why| matches!(why, LeftOutReason::Conflict(_) | LeftOutReason::Spared(_)));
@@ -287,7 +288,7 @@ impl UndoPlan {
         [if force { " --force" } else { "" }, if leased { " --leased" } else { "" }].concat()
     }
 
-    /// True if changes were chosen, and the plan writes or needs to write each of them.
+    /// True if changes were chosen, and the plan reverses each of them that still needs it.
     pub fn is_complete(&self) -> bool {
         let Some(UndoScope { changes, .. }) = &self.scope else { return false };
         let stays = |(key, why): &(Bytes, LeftOutReason)| {
@@ -296,12 +297,12 @@ impl UndoPlan {
         !changes.keys.is_empty() && self.lost.is_empty() && !self.left_out.iter().any(stays)
     }
 
-    /// The other keys that are left out.
+    /// The keys that are left out, but neither withheld nor spared.
     pub fn left_out_keys(&self) -> impl Iterator<Item = Explanation> {
         self.explained(|why| why.of_many("").is_some())
     }
 
-    /// The same keys with a line for each type and reason, and their number. A single key keeps its own line.
+    /// Summarizes `left_out_keys` in one line with a count for each type and reason. A few keys get their own lines.
     pub fn left_out_lines(&self, selection: &KeySelection) -> Vec<String> {
         let mut groups = Vec::<(String, Vec<&(Bytes, LeftOutReason)>)>::new();
         for entry @ (key, why) in &self.left_out {
@@ -332,7 +333,7 @@ pub enum LossReason {
     NotKept,
     /// The change is kept, but a compaction has dropped a value that its undo needs.
     ValueNotKept,
-    /// The value at the moment is in a gap, but the last one is kept. With a revision before the deletion.
+    /// The value at the moment lies in a gap, but the last value is kept. The number is a revision before the deletion.
     OnlyLastKept(i64),
     Corrupt,
     /// The history of this key or folder begins only at this revision.
@@ -340,7 +341,7 @@ pub enum LossReason {
 }
 
 impl LossReason {
-    /// For a change with a side whose value cannot be read.
+    /// The reason for a change whose old or new value cannot be read.
     pub(super) fn of_unreadable(change: &pb::Change) -> LossReason {
         if change.before_is_not_kept || change.after_is_not_kept {
             LossReason::ValueNotKept

@@ -1,7 +1,7 @@
 //! The `managedFields` of an object that an undo writes: who owns its fields, and the undo's own entry.
 //!
 //! Reversed fields return to their earlier managers, so the next server-side apply meets no conflict. The undo's entry
-//! owns no field. It only shows kubectl's users who wrote, and an apiserver drops it at its next update.
+//! owns no field. It only shows kubectl's users that the undo wrote, and an apiserver drops it at its next update.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use super::merge::Sides;
 use crate::history::bookkeeping::{MANAGERS, UNDO_MANAGER};
 use crate::history::facts::{items, text};
 
-/// The living entries, without the fields that an edit added to them, and with the fields that it removed from them.
+/// Reverses an edit's effect on the living `managedFields`: removes the fields that it added, and restores the others.
 pub(super) fn reversed(sides: Sides<'_>) -> Option<Value> {
     let [before, after, living] = sides.map(|list| {
         let identity = |entry| ["/operation", "/manager", "/subresource", "/apiVersion"].map(|path| text(entry, path));
@@ -60,7 +60,7 @@ fn field_paths(set: &Value) -> BTreeSet<Vec<&str>> {
     paths
 }
 
-/// The value with the undo's entry. A value that never had managers stays as it is.
+/// Adds the undo's entry to a value's `managedFields`, unless neither it nor the replaced value has any.
 pub(super) fn signed(value: Bytes, replaced: Option<&Bytes>) -> Bytes {
     let replaced = ReadableValue::of(replaced.map_or(&[], |replaced| replaced));
     with_entry(&value, &replaced).map_or(value, Bytes::from)

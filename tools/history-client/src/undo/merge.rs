@@ -6,8 +6,8 @@
 //!
 //! - List items are matched by a key such as `name`. A list without one, such as `args` or a Role's `rules`, is one field.
 //!   So is a list that the edit reordered, and a structure that the edit added or removed, such as a probe.
-//! - If the edit replaced an item, such as a host, and a later write replaced it again, that is a conflict. `--force` keeps
-//!   the first and the last.
+//! - If the edit replaced an item, such as a host, and a later write replaced it again, that is a conflict. With
+//!   `--force`, the list gets both the original item and the latest one.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -19,7 +19,7 @@ use super::managers;
 use crate::history::bookkeeping::{REPLICAS, has_autoscaler, is_bookkeeping};
 use crate::history::facts::text;
 
-/// No reversal changes these. The apiserver or a controller counts them up, or they are the object's identity.
+/// The fields that an undo never changes. They identify the object, or the apiserver or a controller maintains them.
 const KEPT: [&str; 6] = [
     "status",
     "metadata.uid",
@@ -30,10 +30,11 @@ const KEPT: [&str; 6] = [
 ];
 const LAST_APPLIED: &str = "metadata.annotations.kubectl.kubernetes.io/last-applied-configuration";
 
-/// Maps whose entries stand alone, so a missing one counts as empty. Half of any other object, such as a probe, is invalid.
+/// The maps whose entries are independent, so that a missing map counts as empty. Any other structure that is added or
+/// removed, such as a probe, is one field.
 const MAPS: [&str; 7] = ["annotations", "binaryData", "data", "labels", "limits", "nodeSelector", "requests"];
 
-/// The members that may identify the items of a list, best first. The second of each pair may be missing.
+/// The fields that may identify the items of a list, best first. The second of each pair is optional.
 const ITEM_KEYS: [[&str; 2]; 7] = [
     ["uid", ""],
     ["mountPath", ""],
@@ -61,15 +62,15 @@ impl Scaler {
     }
 }
 
-/// A living object without an edit.
+/// The result of removing an edit from a living object.
 pub(super) struct ReversedEdit {
-    /// A field in conflict has its value from before the edit.
+    /// The merged value. A field in conflict has its value from before the edit.
     pub(super) value: Vec<u8>,
     /// The later changes to the edit's fields.
     pub(super) conflicts: Vec<FieldChange>,
 }
 
-/// `None` unless all three are readable objects of one type and version.
+/// Merges the three versions. Returns `None` unless all are readable objects of one type and API version.
 pub(super) fn reverse_edit(before: &[u8], after: &[u8], living: &[u8], scaler: Option<Scaler>) -> Option<ReversedEdit> {
     let trees = [exact_tree(before)?, exact_tree(after)?, exact_tree(living)?].map(as_served);
     for name in ["apiVersion", "kind"] {
@@ -85,7 +86,7 @@ pub(super) fn reverse_edit(before: &[u8], after: &[u8], living: &[u8], scaler: O
     Some(ReversedEdit { value: encoded_like(&tree, living)?, conflicts: merge.conflicts })
 }
 
-/// An apiserver gives a Job without labels those of its template. The first update stores them, but is not their author.
+/// Gives a Job without labels its template's, as an apiserver does. Otherwise its first update would seem to add them.
 fn as_served(mut object: Value) -> Value {
     if text(&object, "/apiVersion") == "batch/v1"
         && let Some(labels) = object.pointer("/spec/template/metadata/labels").cloned()
@@ -135,7 +136,7 @@ impl TreeMerge {
         before.cloned()
     }
 
-    /// `None` for a value that changes only as a whole.
+    /// Merges a value part by part. Returns `None` for a value that changes only as a whole.
     fn parts(&mut self, path: &str, sides: Sides<'_>) -> Option<Value> {
         let present = || sides.into_iter().flatten();
         if path == LAST_APPLIED {
@@ -159,7 +160,7 @@ impl TreeMerge {
         Some(members.into())
     }
 
-    /// The living items keep their order. A removed item returns behind its old neighbour.
+    /// Merges a list. The living items keep their order, and a removed item returns after its old neighbour.
     fn items(&mut self, path: &str, sides: Sides<'_>) -> Option<Value> {
         let lists = ITEM_KEYS.iter().find_map(|key| {
             let [before, after, living] = sides.map(|side| KeyedList::of(path, side, *key));
@@ -204,14 +205,14 @@ fn is_map(path: &str) -> bool {
     path.rsplit('.').next().is_some_and(|name| MAPS.contains(&name))
 }
 
-/// The next `kubectl apply` removes what this manifest has and its own lacks, so the manifest follows the object.
+/// Merges the last-applied manifest like the object, because the next `kubectl apply` removes fields by it.
 fn last_applied(sides: Sides<'_>) -> Option<Value> {
     let [before, after, living] = sides.map(|side| exact_tree(side?.as_str()?.as_bytes()));
     let manifest = TreeMerge::default().value("", [Some(&before?), Some(&after?), Some(&living?)])?;
     Some(String::from_utf8(encoded_like(&manifest, b"{}")?).ok()?.into())
 }
 
-/// A list in which each item has its own label.
+/// A list in which each item has a unique label.
 #[derive(Default)]
 struct KeyedList<'a> {
     labels: Vec<String>,
@@ -236,7 +237,7 @@ impl<'a> KeyedList<'a> {
         Some(keyed)
     }
 
-    /// Its first item that neither of the others has.
+    /// The first item of this list that neither of the others has.
     fn own_item(&self, others: [&KeyedList<'_>; 2]) -> Option<&Value> {
         let label = self.labels.iter().find(|label| others.iter().all(|other| !other.items.contains_key(*label)))?;
         self.items.get(label).copied()

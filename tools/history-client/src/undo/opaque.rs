@@ -30,7 +30,7 @@ impl<T> OpaqueOwners<T> {
     }
 }
 
-/// True if a link that has the name of an opaque object means that object.
+/// True if an `ownerReference` with the name of the opaque object `key` also matches its kind and namespace.
 pub(super) fn is_owner(registry: &KubeRegistry, key: &[u8], dependent: &[u8], link: &OwnerLink) -> bool {
     registry.parse(key).zip(registry.parse(dependent)).is_some_and(|(owner, dependent)| {
         owner.has_type(&link.kind.to_lowercase())
@@ -38,7 +38,7 @@ pub(super) fn is_owner(registry: &KubeRegistry, key: &[u8], dependent: &[u8], li
     })
 }
 
-/// Gives the opaque objects that come back the uids by which their readable dependents name them.
+/// Infers the uid of each restored opaque object from the `ownerReferences` of its readable dependents.
 pub(super) fn identify_owners(registry: &KubeRegistry, actions: &mut [KeyAction], links: &[(Bytes, OwnerLink)]) {
     let opaque = actions.iter().enumerate().filter(|(_, action)| action.facts.is_opaque && !action.deletes());
     let owners = OpaqueOwners::new(registry, opaque.map(|(nth, action)| (action.key.clone(), nth)));
@@ -50,7 +50,7 @@ pub(super) fn identify_owners(registry: &KubeRegistry, actions: &mut [KeyAction]
     }
 }
 
-/// The living, opaque namespaces of revived objects that were written since the undo's moment, each with that time.
+/// The opaque namespaces of restored objects that exist and were written since the undo's moment, each with that time.
 pub(super) async fn rewritten_namespaces(
     client: &ApiClient,
     scope: &UndoScope,
@@ -75,7 +75,7 @@ pub(super) async fn rewritten_namespaces(
     Ok(rewritten)
 }
 
-/// True if an opaque namespace was written as its objects were deleted, and the plan does not write it.
+/// True if an opaque namespace was written around the deletion of its objects, and the plan does not write it.
 pub(super) fn may_be_terminating(scope: &UndoScope, plan: &UndoPlan, namespace: &Bytes, written_ms: u64) -> bool {
     let was_deleted_then = |action: &KeyAction| {
         action.revives.is_some()
@@ -85,7 +85,7 @@ pub(super) fn may_be_terminating(scope: &UndoScope, plan: &UndoPlan, namespace: 
     plan.actions.iter().any(was_deleted_then) && plan.actions.iter().all(|action| action.key != namespace)
 }
 
-/// The objects that seem to be made anew, but that an earlier undo has restored.
+/// The objects that seem to be recreated, but that an earlier undo has restored.
 pub(super) async fn restored(
     client: &ApiClient,
     scope: &UndoScope,
@@ -103,7 +103,7 @@ pub(super) async fn restored(
     Ok(restored)
 }
 
-/// True if an undo wrote the value that a key has at a revision. It may have repeated that write without its mark.
+/// True if an undo wrote the value that a key has at a revision. It looks past the undo's unmarked second write.
 async fn is_by_undo(client: &ApiClient, key: &Bytes, revision: i64) -> Result<bool, ClientError> {
     let mut versions = client.back_from(key.clone(), revision);
     while let Some(change) = versions.next().await? {

@@ -15,7 +15,8 @@ use crate::client::READS_AT_ONCE;
 use crate::{ApiClient, ClientError, KeySelection, KubeRegistry};
 
 impl UndoPlan {
-    /// Adds the remedy to the message of an undo that ends before its rewrites do. A second undo does not make up for them.
+    /// Adds the advice to restart kube-controller-manager to the error of an undo that has not finished its rewrites. A
+    /// second undo would not make them.
     pub fn with_restart_advice(&self, selection: &KeySelection, failure: String) -> String {
         let registry = &selection.registry;
         let objects =
@@ -27,7 +28,7 @@ impl UndoPlan {
     }
 }
 
-/// The actions that share their revision with another of their type. Those in doubt share the revision 0.
+/// The actions that share their revision with another of their type. Actions in doubt all count as revision 0.
 fn sharing_a_revision<'a>(registry: &KubeRegistry, actions: impl Iterator<Item = &'a KeyAction>) -> Vec<&'a KeyAction> {
     let mut sharing = HashMap::<(i64, &str), Vec<&KeyAction>>::new();
     for action in actions {

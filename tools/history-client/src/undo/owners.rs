@@ -1,4 +1,4 @@
-//! Restores no object without its namespace, its definition or an owner, and orders the others behind their owners.
+//! Restores no object without its namespace, its definition or an owner, and orders the others after their owners.
 
 use std::collections::{HashMap, HashSet};
 
@@ -14,11 +14,11 @@ use crate::history::facts::{ObjectFacts, OwnerLink, contains_data};
 use crate::history::selection::containing;
 use crate::{ApiClient, ClientError, KubeRegistry, UndoPlan, UndoScope, pb};
 
-/// Up to this many owners are looked up one by one. More take a pass over the names of all objects.
+/// Up to this many owners are looked up one by one. For more, the names of all objects are scanned.
 const LOOKUPS_MAX: usize = 32;
 
-/// Leaves out objects whose namespace, definition or owners are gone and do not come back. Orders the others behind their
-/// owners: the garbage collector deletes an object that arrives one transaction early.
+/// Leaves out objects whose namespace, definition or owners are gone and are not restored. Orders the others after
+/// their owners, because the garbage collector deletes an object that arrives one transaction early.
 pub(super) fn leave_orphans_out(
     scope: &UndoScope,
     plan: &mut UndoPlan,
@@ -45,7 +45,7 @@ pub(super) fn leave_orphans_out(
     let mut waiting: Vec<KeyAction> = plan.actions.extract_if(.., lacks_owner).collect();
     present.extend(owners_among(&plan.actions));
 
-    // An object waits for all owners that come back. Only when nothing else moves is one owner enough.
+    // An object waits for all its restored owners. One owner is enough only when no other object is ready.
     let mut one_is_enough = false;
     loop {
         let is_ready = |action: &mut KeyAction| {
@@ -96,10 +96,10 @@ pub(super) fn links_of(actions: &[KeyAction]) -> Vec<(Bytes, OwnerLink)> {
     links
 }
 
-/// Takes the objects that own each other, directly or through others. None of them can come back behind its owner.
+/// Removes and returns the objects that own each other, directly or through others. None can follow all its owners.
 fn take_mutual_owners(waiting: &mut Vec<KeyAction>) -> Vec<KeyAction> {
     let mut candidates: Vec<&KeyAction> = waiting.iter().filter(|action| !action.deletes()).collect();
-    // Drop those that own no candidate or that no candidate owns, until only the circles are left.
+    // Drop the objects that own no candidate or that no candidate owns, until only the cycles are left.
     loop {
         let uids: HashSet<&str> = candidates.iter().map(|action| action.uid.as_str()).collect();
         let owners: HashSet<&str> = candidates.iter().flat_map(|action| action.facts.owner_uids()).collect();
@@ -113,16 +113,16 @@ fn take_mutual_owners(waiting: &mut Vec<KeyAction>) -> Vec<KeyAction> {
     }
     let keys: HashSet<Bytes> = candidates.iter().map(|action| action.key.clone()).collect();
     let mut mutual: Vec<KeyAction> = waiting.extract_if(.., |action| keys.contains(&action.key)).collect();
-    // The two of a pair are written one after the other.
+    // Keep two objects that own each other adjacent.
     mutual.sort_by_cached_key(|action| action.facts.owner_uids().fold(action.uid.as_str(), Ord::min).to_owned());
     mutual
 }
 
-/// The garbage collector would delete an object whose owners are gone. So a living object keeps the owners that it has now,
-/// and one that the user names comes back without any.
+/// Handles an object whose owners are gone, which the garbage collector would delete. A living object keeps its current
+/// owners. An object that the user names returns without owners. Any other is left out.
 fn settle_orphan(scope: &UndoScope, plan: &mut UndoPlan, mut orphan: KeyAction) {
     let is_revert = orphan.replaces_object() && orphan.revives.is_none();
-    // The plan holds the values of every object whose owners would change.
+    // The plan holds the values of every object whose owners would change, so this one keeps its owners.
     if is_revert && orphan.values.is_none() {
         return plan.actions.push(orphan);
     }
@@ -152,7 +152,7 @@ fn settle_orphan(scope: &UndoScope, plan: &mut UndoPlan, mut orphan: KeyAction) 
     plan.left_out.push((orphan.key, why));
 }
 
-/// The namespaces and definitions of the actions that were deleted or are terminating. One that never existed is not gone.
+/// The actions' namespaces and definitions that were deleted or are terminating. One that never existed does not count.
 pub(super) async fn gone_containers(
     client: &ApiClient,
     scope: &UndoScope,
@@ -169,12 +169,12 @@ pub(super) async fn gone_containers(
     Ok(gone)
 }
 
-/// The last change of a key beside the planned ones. A user may lack the right to it, and still undo those.
+/// The last change of a key outside the plan; `None` also if the user may not read it, which must not stop the undo.
 pub(super) async fn last_change(client: &ApiClient, key: &Bytes, now: i64) -> Result<Option<pb::Change>, Status> {
     let Some(last) = if_permitted(client.back_from(key.clone(), now).next().await)? else { return Ok(None) };
     let Some(end) = client.backup_end else { return Ok(last) };
 
-    // The change may lie between the end of a backup or a snapshot and the server's history, and so be in neither.
+    // The last change may lie after the end of a backup or snapshot and before the server's history, and be in neither.
     let Some(living) = if_permitted(client.get(key.clone(), now).await)? else { return Ok(None) };
     if last.as_ref().and_then(|last| last.after.as_ref()) == living.as_ref() {
         return Ok(last);
@@ -184,7 +184,7 @@ pub(super) async fn last_change(client: &ApiClient, key: &Bytes, now: i64) -> Re
     Ok(Some(pb::Change { key: key.clone(), before, after: living, moment, ..Default::default() }))
 }
 
-/// The key of an owner of a built-in type, if the last version of that key confirms it.
+/// The key of an owner of a built-in type, if the last version of that key has the link's uid.
 async fn built_in_owner(
     client: &ApiClient,
     scope: &UndoScope,
@@ -200,9 +200,9 @@ async fn built_in_owner(
     Ok(last.is_some_and(|last| ObjectFacts::of(&last.value).uid == link.uid).then_some(key))
 }
 
-/// The uids of the living objects that have the names in these links of dependents.
+/// The uids of the living objects that the given `ownerReferences` name.
 ///
-/// An owner that the user may not read counts as living. If it is not, the check after the undo names its dependent.
+/// An owner that the user may not read counts as living. If it is gone, the verification reports its dependent.
 pub(super) async fn living_owners(
     client: &ApiClient,
     scope: &UndoScope,

@@ -21,7 +21,7 @@ use crate::history::bookkeeping::is_bookkeeping;
 use crate::history::facts::{ActionKind, MADE_AT_ONCE, ObjectFacts};
 use crate::{ApiClient, ChosenChanges, ClientError, is_secret, pb};
 
-/// A plan with so many actions reserves the capacity for so many more.
+/// A plan that reaches `LARGE_PLAN_ACTIONS` reserves capacity for `RESERVED_ACTIONS` more.
 const LARGE_PLAN_ACTIONS: usize = 1 << 13;
 const RESERVED_ACTIONS: usize = 1 << 20;
 
@@ -48,7 +48,7 @@ impl UndoPlan {
         UndoPlan::with_progress(client, scope, |_| {}).await
     }
 
-    /// Tells `progress` how many keys it has compared.
+    /// Builds the plan, and calls `progress` with the number of keys compared so far.
     pub async fn with_progress(
         client: &ApiClient,
         scope: &UndoScope,
@@ -88,7 +88,7 @@ impl UndoPlan {
         Ok(plan)
     }
 
-    /// Adds the keys that the selection has passed over, or may have missed.
+    /// Adds the keys that the selection has skipped, or may have missed.
     fn add_unchosen(&mut self, scope: &UndoScope) {
         let ChosenChanges { keys, left_out, lost, .. } = &*scope.changes;
         let left_out = left_out.iter().map(|(key, why)| KeyFinding::LeftOut(key.clone(), why.clone()));
@@ -99,8 +99,8 @@ impl UndoPlan {
         }
     }
 
-    /// Orders the actions and completes their values. The sort needs the order of `leave_orphans_out` and the stages of
-    /// `defer`. `mark` copies the signed values.
+    /// Orders the actions and completes their values. `leave_orphans_out` and `defer` must have run, because the sort
+    /// uses their order and stages. `mark` comes last, because it copies the finished values.
     async fn prepare_writes(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), ClientError> {
         families::sort(&scope.selection.registry, &mut self.actions);
         for action in self.actions.iter_mut().filter(|action| action.values.is_some()) {
@@ -133,7 +133,7 @@ impl UndoPlan {
         }
     }
 
-    /// Checks each object that comes back against the version that is written, which may be earlier than `scope.to`.
+    /// Checks each restored object in the version that is written, which may be older than `scope.to`.
     pub(super) fn review_revived(&mut self, scope: &UndoScope) {
         self.actions.retain(|action| {
             let folder = scope.selection.registry.folder(&action.key);
@@ -235,7 +235,7 @@ impl UndoPlan {
         let folder = scope.selection.registry.folder(&key);
         let replaced = after.as_ref().map(|kv| &kv.value);
         let value_bytes = value.iter().chain(replaced).map(Bytes::len).sum();
-        // The rule for orphans may edit the owners of these.
+        // Always hold these values, because the rule for orphans may edit their owners.
         let may_be_edited = scope.selection.names(&key) || (kind == ActionKind::Revert && old.owners != new.owners);
         let values = (self.make_room(value_bytes) || may_be_edited).then(|| {
             Box::new(ActionValues { value: value.as_deref().map(detached), replaced: replaced.map(|it| detached(it)) })
@@ -264,8 +264,8 @@ impl UndoPlan {
             guard: after.as_ref().map_or(0, |kv| kv.mod_revision),
             ..KeyAction::default()
         };
-        // A list that doubles is in memory twice while it moves, but unused capacity takes only addresses. If the system
-        // refuses those, the list goes on doubling.
+        // Reserve early: a `Vec` that doubles needs both copies in memory, while unused capacity costs only address
+        // space. If the reservation fails, the `Vec` keeps doubling.
         if self.actions.len() == LARGE_PLAN_ACTIONS {
             drop(self.actions.try_reserve(RESERVED_ACTIONS));
         }
@@ -274,7 +274,8 @@ impl UndoPlan {
 }
 
 impl KeyAction {
-    /// The changes to a living key. A plan does not keep them: they can be far larger than the values.
+    /// Computes the fields that the action changes in a living key. They can be far larger than the values, so no plan
+    /// stores them.
     pub fn fields(&self) -> Vec<FieldChange> {
         if self.values.is_none() && !self.shows_values() {
             return Vec::new();

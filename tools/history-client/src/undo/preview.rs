@@ -1,4 +1,4 @@
-//! A plan as its reader gets it: the counts, then the steps that destroy data or grant access, then the rest.
+//! Shows a plan to the user: the counts, then the steps that destroy data or grant access, then the rest.
 
 use std::fmt;
 
@@ -12,9 +12,9 @@ use super::values::ValueUse;
 use crate::history::facts::{items, text};
 use crate::{ApiClient, ClientError};
 
-/// A binding's line names this many subjects.
+/// An RBAC binding's line names at most this many subjects.
 const SUBJECTS_MAX: usize = 3;
-/// A longer value that is not UTF-8 shows as length and hash.
+/// A value that is longer than this and not UTF-8 is shown as its length and hash.
 const LEGIBLE_BYTES_MAX: usize = 4096;
 
 /// The value to show: a short one that is not UTF-8 becomes text with escapes, as a key does.
@@ -67,7 +67,7 @@ impl UndoPlan {
         }
     }
 
-    /// Visits each action of a plan that is not written yet, the risky ones first, for its line and its fields.
+    /// Visits each action of an unwritten plan, the risky ones first, with the values that its line and fields need.
     pub async fn each_step<E: From<ClientError>>(
         &self,
         client: &ApiClient,
@@ -79,22 +79,22 @@ impl UndoPlan {
 }
 
 impl KeyAction {
-    /// False for the revival of a terminating object.
+    /// True if the action overwrites or deletes a living key. Reviving a terminating object does not count.
     fn overwrites(&self) -> bool {
         self.guard != 0 && self.revives.is_none()
     }
 
-    /// True for an overwrite, a deletion, and an RBAC binding that returns. No view of a plan may cut these off.
+    /// True for an overwrite, a deletion, and a restored RBAC binding. Even a shortened plan must show these.
     pub fn is_risky(&self) -> bool {
         self.overwrites() || self.returns_binding
     }
 
-    /// True if its step needs the values. An edit that fails must do so before anything is written.
+    /// True if the preview needs the values: to show them, or so that an edit that fails does so before any write.
     pub(super) fn shows_values(&self) -> bool {
         (self.guard != 0 && !self.deletes()) || self.returns_binding || generations::needs_edit(self)
     }
 
-    /// The end of the line of a binding that returns, as in ` (grants ClusterRole view to User ann)`.
+    /// The suffix of a restored RBAC binding's line, such as ` (grants ClusterRole view to User ann)`.
     pub(super) fn grant(&self) -> String {
         if !self.returns_binding {
             return String::new();

@@ -1,6 +1,6 @@
 //! Rebases planned actions onto what others have written since the plan was made.
 //!
-//! A bad edit keeps its controller busy, so the object rarely rests while the user reads the plan.
+//! A bad edit keeps its controller busy, so the object often changes while the user reads the plan.
 
 use objects::escaped_line;
 use rpc_wire::pb::mvccpb::KeyValue;
@@ -14,11 +14,11 @@ use crate::history::facts::ObjectFacts;
 use crate::history::story::compared;
 use crate::{ApiClient, ChangeStory, ClientError, UndoPlan, pb};
 
-/// An encrypted APIService hides the label that says that the apiserver makes it.
+/// An encrypted APIService hides the label that marks it as created by the apiserver, so its key identifies it.
 const API_SERVICES: &str = "/apiregistration.k8s.io/apiservices/";
 
 impl UndoPlan {
-    /// Drops those of the next `count` actions whose objects Kubernetes has made again by itself. False if there are none.
+    /// Drops those of the next `count` actions whose objects Kubernetes has recreated. Returns false if there are none.
     pub(super) async fn skip_made_again(&mut self, client: &ApiClient, count: usize) -> Result<bool, ClientError> {
         let known = self.made_again.len();
         for action in self.actions.iter().skip(self.written).take(count).filter(|action| action.guard == 0) {

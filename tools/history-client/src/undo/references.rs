@@ -15,7 +15,8 @@ use crate::history::facts::{CLAIMS, ObjectFacts, items, text};
 use crate::history::selection::with_prefix;
 use crate::{ApiClient, KeyParts, KubeRegistry, UndoPlan, UndoScope, pb};
 
-/// The folders of the objects that a `spec` names, with the fields that do. A field is a name, or has one.
+/// For each type that a `spec` can refer to: its folder, and the fields that refer to it. Such a field is a name, or
+/// has a `name`.
 const FIELDS: [(&str, &[&str]); 5] = [
     ("secrets", &["secretName", "secret", "secretRef", "secretKeyRef", "nodePublishSecretRef", "imagePullSecrets"]),
     ("configmaps", &["configMap", "configMapRef", "configMapKeyRef"]),
@@ -23,11 +24,11 @@ const FIELDS: [(&str, &[&str]); 5] = [
     ("services/specs", &["serviceName", "service"]),
     (CLAIMS, &["claimName"]),
 ];
-/// The same for objects outside namespaces.
+/// Like `FIELDS`, for cluster-wide types.
 const CLUSTER_FIELDS: [(&str, &str); 2] =
     [("priorityclasses", "priorityClassName"), ("runtimeclasses", "runtimeClassName")];
 const INGRESSES: &str = "ingress";
-/// The replicas of a StatefulSet whose claims are looked at.
+/// The most replicas of a StatefulSet whose claims are checked.
 const REPLICAS_MAX: i64 = 10_000;
 
 /// The keys of the objects that a stored workload names. Empty if it cannot be read.
@@ -59,7 +60,7 @@ pub(super) fn named_by(registry: &KubeRegistry, key: &[u8], stored: &[u8]) -> Ha
     named
 }
 
-/// Visits the members at every depth. Each item of a list counts as a member with the list's name.
+/// Visits the fields at every depth. Each item of a list counts as a field with the list's name.
 fn each_field(parent: &Value, visit: &mut impl FnMut(&str, &Value)) {
     for (field, value) in parent.as_object().into_iter().flatten() {
         for item in value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice) {
@@ -69,12 +70,12 @@ fn each_field(parent: &Value, visit: &mut impl FnMut(&str, &Value)) {
     }
 }
 
-/// The objects that a plan deletes, and that living workloads name.
+/// The living workloads that refer to objects which a plan deletes.
 #[derive(Default)]
 pub(super) struct ObjectUsers {
     /// The keys of those workloads, by the key of the object.
     pub(super) workloads: HashMap<Bytes, Vec<Bytes>>,
-    /// The user may not read all workloads.
+    /// True if the user lacks the permission to read all workloads.
     is_unchecked: bool,
 }
 
@@ -111,7 +112,7 @@ impl ObjectUsers {
         Ok(users)
     }
 
-    /// A workload that the plan writes counts as it is afterwards.
+    /// Withholds the deletion of each object in use. A workload that the plan writes counts in its planned version.
     pub(super) fn withhold_deletions(&self, registry: &KubeRegistry, plan: &mut UndoPlan) {
         if self.is_unchecked {
             plan.notes

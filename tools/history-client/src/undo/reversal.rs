@@ -1,9 +1,9 @@
-//! Finds what each key would be without some of its changes. It reverses them one by one, newest first.
+//! Computes the value that each key would have without the chosen changes, by reversing them one by one, newest first.
 //!
-//! A user's later write is a conflict even if it leaves the same value: somebody has chosen that value again. Only the
-//! writes that an undo has taken back do not count, so several batches of one key can be undone in turn.
+//! A user's later write is a conflict even if it leaves the same value, because somebody has chosen that value again.
+//! Writes that an undo has reversed do not count, so several batches of one key can be undone in turn.
 //!
-//! If later writes have left nothing of the changes, the key is *spared* instead: there is nothing to take back.
+//! If later writes have replaced the changes completely, the key is *spared* instead: there is nothing to undo.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -24,14 +24,14 @@ use crate::history::facts::ObjectFacts;
 use crate::history::story::compared;
 use crate::{ApiClient, ChangeStory, ClientError, RevisionSet, UndoKind, UndoPlan, UndoScope, is_secret, pb};
 
-/// A conflict names this many fields, and shows values up to this length.
+/// A conflict names at most this many fields, and shows values up to `SHOWN_BYTES_MAX`.
 const CONFLICTS_MAX: usize = 5;
 const SHOWN_BYTES_MAX: usize = 160;
 pub(super) const CREATED_ANEW: &str = "created it anew";
 
-/// More keys than this are worth a pass over the deletions of the selection.
+/// For more keys than this, one scan of the selection's deletions is cheaper than reading each key.
 const SINGLE_READS_MAX: usize = 64;
-/// A longer text may have parts that are edited one by one.
+/// A text that is longer than this is assumed to have parts that are edited separately.
 const WORD_BYTES_MAX: usize = 128;
 
 pub(super) async fn each(
@@ -49,8 +49,8 @@ pub(super) async fn each(
     Ok(())
 }
 
-/// Most keys of a large undo have one deletion as their only chosen change. Two streams decide those: one for the keys
-/// that are still missing, and one for those that are back. Returns the keys that it has visited.
+/// The fast path for keys whose only chosen change is a deletion, as most are in a large undo. It reads one stream for
+/// the keys that are still missing, and one for those that exist again. Returns the keys that it has visited.
 async fn each_deletion<'a>(
     client: &ApiClient,
     scope: &'a UndoScope,
@@ -115,7 +115,7 @@ pub(super) async fn reverse_key(
     let mut reversal = KeyReversal { state: living.clone(), is_implied: chosen.is_implied, ..KeyReversal::default() };
     let alone = scope.selection.of_key(key.clone());
     let mut left = revisions.len();
-    // The changes only scaled the object, and an autoscaler has done so since.
+    // Stays true if the chosen changes only scaled the object, and an autoscaler has scaled it since.
     let mut is_overtaken = true;
     let moment = loop {
         if revisions.binary_search(&change.moment.unwrap_or_default().revision).is_ok() {
@@ -153,7 +153,7 @@ fn only_scales(change: &pb::Change) -> bool {
     compared(&before.value, &after.value).fields.iter().all(|field| field.path == REPLICAS || is_bookkeeping(field))
 }
 
-/// Warns of each key that the plan deletes although its earlier life is kept: the end of that life is not chosen.
+/// Warns if the plan deletes a recreated key whose previous version is kept, and whose earlier deletion is not chosen.
 pub(super) async fn find_earlier_lives(
     client: &ApiClient,
     scope: &UndoScope,
@@ -179,43 +179,43 @@ pub(super) async fn find_earlier_lives(
     Ok(())
 }
 
-/// One key on its way back.
+/// The state of the walk through one key's changes, from the newest to the oldest chosen one.
 #[derive(Default)]
 pub(super) struct KeyReversal {
     /// The key without the changes that are reversed so far. A conflict is resolved as `--force` would.
     pub(super) state: Option<KeyValue>,
-    /// As in `ChosenKey`.
+    /// See `ChosenKey::is_implied`.
     pub(super) is_implied: bool,
-    /// A user has made a later change that stays.
+    /// True if a user has made a later change that is not chosen.
     pub(super) has_other_changes: bool,
-    /// The same, without undos and what they took back.
+    /// Like `has_other_changes`, but undos and the writes that they have reversed do not count.
     pub(super) has_lasting_write: bool,
-    /// The states that later undos wrote, each until the walk reaches the write that had replaced it.
+    /// The values that later undos have restored. Each stays until the walk reaches the write that had replaced it.
     pub(super) restored: Vec<Restored>,
     pub(super) scaler: Option<Scaler>,
-    /// What later writes did, as in `deleted it`.
+    /// Descriptions of the conflicting later writes, such as `deleted it`.
     pub(super) conflicts: Vec<String>,
-    /// By path, the newest later change of each field. `None` unless it is known to be a user's own choice.
+    /// By path, the newest later change of each field; `None` unless a user is known to have made it.
     pub(super) later_fields: BTreeMap<String, Option<FieldChange>>,
-    /// What the newest later edit of the terminating object did.
+    /// A description of the newest later edit of the terminating object.
     pub(super) edit_in_deletion: Option<String>,
-    /// The newest later creation was an undo's.
+    /// Whether the newest later creation was an undo's; `None` without a later creation.
     pub(super) is_restored: Option<bool>,
-    /// The key after the newest chosen change, and before the oldest so far.
+    /// The key before the oldest chosen change so far, and after the newest chosen change.
     pub(super) chosen_sides: Option<[Option<KeyValue>; 2]>,
     /// Why `state` is not known.
     pub(super) loss: Option<LossReason>,
 }
 
 pub(super) struct Restored {
-    /// `None` for a missing key.
+    /// The value that the undo wrote; `None` if it deleted the key.
     value: Option<Bytes>,
-    /// One of two undos of which the later may have taken back the earlier. Then no write of a user belongs to either.
+    /// True for two undos of which the later may have reversed the earlier. Neither then hides a user's write.
     may_cancel_out: bool,
 }
 
 impl KeyReversal {
-    /// Takes each later change that stays, newest first.
+    /// Records a later change that is not chosen, to learn whether it still has an effect. Call it newest first.
     fn count_write(&mut self, change: &pb::Change, is_by_user: bool) {
         if change.after.as_ref().is_some_and(|created| created.version == 1) {
             self.is_restored.get_or_insert(change.is_by_undo);
@@ -233,17 +233,17 @@ impl KeyReversal {
         }
     }
 
-    /// True if the walk has not reached the state to which a later undo went back.
+    /// True if the walk has not yet reached the value that a later undo has restored.
     fn is_undo_open(&self) -> bool {
         self.restored.iter().any(|restored| !restored.may_cancel_out)
     }
 
-    /// An undo that went back to no state since the chosen change is a write like any other.
+    /// True if a later write still has an effect. An undo counts too, if it restored no value since the chosen change.
     fn was_written_again(&self) -> bool {
         self.has_lasting_write || self.is_undo_open()
     }
 
-    /// Takes a later change that stays. An undo's write is no new choice.
+    /// Records the fields of a later change that is not chosen. An undo's write does not count as a user's choice.
     fn pass(&mut self, story: ChangeStory, is_by_user: bool) {
         if story.value.as_ref().and_then(ReadableValue::object).is_none() || story.change.before.is_none() {
             return;
@@ -258,7 +258,7 @@ impl KeyReversal {
         }
     }
 
-    /// The later changes that gave a field the edit's value once more. A merge of three versions cannot see them.
+    /// The later changes that set a field to the edit's value again. A three-way merge cannot detect them.
     fn chosen_again(&self, before: &KeyValue, after: &KeyValue) -> Vec<FieldChange> {
         if self.later_fields.is_empty() {
             return Vec::new();
@@ -274,7 +274,7 @@ impl KeyReversal {
         let newest = self.chosen_sides.take().map_or_else(|| change.after.as_ref().map(own), |[_, after]| after);
         self.chosen_sides = Some([self.state.clone(), newest]);
 
-        // A key that was created needs no value to go back.
+        // Reversing a creation needs no old value.
         let is_creation = change.before.is_none() && change.after.as_ref().is_some_and(|created| created.version == 1);
         if change.before_is_corrupt || change.after_is_corrupt || (change.before.is_none() && !is_creation) {
             self.loss = if is_creation { None } else { Some(LossReason::of_unreadable(change)) };
@@ -317,7 +317,7 @@ impl KeyReversal {
         self.loss = None;
     }
 
-    /// `moment` is that of the oldest reversed change.
+    /// The result of the walk. `moment` is that of the oldest reversed change.
     pub(super) fn finding(
         mut self,
         scope: &UndoScope,
@@ -340,7 +340,7 @@ impl KeyReversal {
         }
 
         let is_undone = self.state.as_ref().map(|kv| &kv.value) == living.as_ref().map(|kv| &kv.value);
-        // The verdict names the lease, which `--force` does not override.
+        // Pass a leased key on, so that the verdict reports the lease, which `--force` does not override.
         let is_leased = scope.leased.objection(lease_of(self.state.as_ref()), lease_of(living.as_ref())).is_some();
         let is_forced = scope.force && !(self.is_implied && is_replaced);
         if later.is_empty() || is_undone || (is_leased && !is_replaced) || is_forced {
@@ -349,7 +349,7 @@ impl KeyReversal {
         }
 
         let folder = scope.selection.registry.folder(&key);
-        // Somebody has deleted a later life that no undo had made.
+        // Somebody has recreated the key without an undo, and it was deleted again.
         let is_unwanted = self.is_implied && living.is_none() && self.is_restored == Some(false);
         let why = match before {
             Some(deleted) if is_replaced && after.is_none() => ObjectFacts::of(&deleted.value).replacement(folder),
@@ -359,13 +359,13 @@ impl KeyReversal {
         KeyFinding::LeftOut(key, why)
     }
 
-    /// For a value that goes back as a whole, every later edit is a conflict.
+    /// Records the conflicts of a value that cannot be merged, for which every later edit is one.
     fn record_other_changes(&mut self, key: &[u8], written: &KeyValue, state: &KeyValue) {
         if !self.has_other_changes {
             return;
         }
         if written.value == state.value {
-            // An apiserver never writes the same bytes twice.
+            // An apiserver never writes the same bytes twice, so for an object that was no user's choice.
             if self.was_written_again() && !ObjectFacts::of(&state.value).is_of_apiserver() {
                 self.conflicts.push("chose this value again".to_owned());
             }
@@ -388,14 +388,14 @@ impl KeyReversal {
     }
 }
 
-/// True if later writes have left nothing of a change: the deleted key exists again, the written key is gone, or each
-/// written field has a value that cannot contain the change.
+/// True if later writes have replaced a change completely: the deleted key exists again, the written key is gone, or
+/// each written field has a value that cannot be based on the change.
 fn is_replaced(before: Option<&KeyValue>, after: Option<&KeyValue>, living: Option<&KeyValue>) -> bool {
     let living = living.filter(|living| is_alive(living));
     let (after, living) = match (after, living) {
         (Some(after), Some(living)) => (after, living),
         (None, Some(living)) => return !before.is_some_and(|deleted| is_blank_account(deleted, living)),
-        // The lease that the change has attached may have ended the key.
+        // If the change attached a lease, its expiry may have deleted the key, so the change still has an effect.
         (Some(after), None) => return after.lease == 0 || before.is_none_or(|before| before.lease == after.lease),
         (None, None) => return false,
     };
@@ -412,12 +412,12 @@ fn is_replaced(before: Option<&KeyValue>, after: Option<&KeyValue>, living: Opti
     !own.is_empty() && own.iter().all(|own| !is_in_list(&own.path) && has_new_value(own))
 }
 
-/// True for a path with a position in a list. A later item may have that position without replacing anything.
+/// True for a path with a list index. A later item may have that index without replacing the changed item.
 fn is_in_list(path: &str) -> bool {
     path.split('[').skip(1).any(|rest| rest.split_once(']').is_some_and(|(index, _)| index.parse::<usize>().is_ok()))
 }
 
-/// True for a value with parts, and for a number that may have counted on from the changed one towards the earlier one.
+/// True if a later value may be based on a change: it has parts, or is a number between the old and the new one.
 fn may_build_on(change: &FieldChange, later: Option<&Value>) -> bool {
     let number =
         |value: Option<&Value>| value.and_then(|value| value.as_f64().or_else(|| value.as_str()?.parse().ok()));
@@ -432,7 +432,7 @@ fn may_build_on(change: &FieldChange, later: Option<&Value>) -> bool {
     }
 }
 
-/// What a write did to an object that was terminating already, if it is an edit. The undo of the deletion would drop it.
+/// Describes a write to a terminating object, if it is an edit. Undoing the deletion would drop that edit.
 fn edit_in_deletion(story: &ChangeStory) -> Option<String> {
     let fields = story.edits_in_deletion().into_iter().take(CONFLICTS_MAX);
     let words: Vec<String> = fields.map(|field| conflict_words(field, story.is_of_secret())).collect();
@@ -453,20 +453,20 @@ fn is_alive(version: &KeyValue) -> bool {
     !ObjectFacts::of(&version.value).is_terminating
 }
 
-/// What has become of some changes of a key.
+/// Whether some changes of a key still have an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeFate {
     InForce,
     /// The key is as it was before them.
     Undone,
-    /// Later writes have left nothing of them.
+    /// Later writes have replaced them completely.
     Replaced,
     /// They had changed nothing.
     Idle,
 }
 
 impl ChangeFate {
-    /// For changes of one key, oldest first.
+    /// The fate of one key's `changes`, which are given oldest first.
     pub fn of(changes: &[pb::Change], living: Option<KeyValue>) -> ChangeFate {
         let living = living.filter(is_alive);
         let mut reversal = KeyReversal { state: living.clone(), ..KeyReversal::default() };
@@ -492,13 +492,13 @@ impl ChangeFate {
     }
 }
 
-/// True if Kubernetes has made a namespace's account `default` again, without what a person had added to the deleted one.
+/// True if Kubernetes has recreated the ServiceAccount `default` without a user's additions to the deleted one.
 fn is_blank_account(deleted: &KeyValue, later: &KeyValue) -> bool {
     let is_custom = |version: &KeyValue| ObjectFacts::of(&version.value).is_custom_account;
     later.version == 1 && is_custom(later) == Some(false) && is_custom(deleted) == Some(true)
 }
 
-/// True for an object that a tool has made again with all its fields.
+/// True if a deleted object was recreated with all its fields.
 fn is_made_alike(deleted: &KeyValue, later: &KeyValue) -> bool {
     let is_lost = |field: &FieldChange| {
         field.old.is_some()
@@ -509,7 +509,7 @@ fn is_made_alike(deleted: &KeyValue, later: &KeyValue) -> bool {
         && !compared(&deleted.value, &later.value).fields.iter().any(is_lost)
 }
 
-/// True if a later life of a key is the restored earlier one.
+/// True if a recreated key is the earlier one restored: it has the same bytes or the same uid.
 pub(super) fn is_same_object(earlier: &KeyValue, later: &KeyValue) -> bool {
     let uid = ObjectFacts::of(&earlier.value).uid;
     earlier.value == later.value || (!uid.is_empty() && uid == ObjectFacts::of(&later.value).uid)

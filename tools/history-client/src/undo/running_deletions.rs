@@ -1,8 +1,8 @@
-//! Waits for the end of a namespace's or a definition's deletion, because stopping it does not last.
+//! Waits for the deletion of a namespace or a definition to finish, because stopping it is unreliable.
 //!
-//! The controller that has begun goes on deleting objects, and the ReplicaSet controller waits for the pods that the
-//! terminating namespace has refused. After the end, one undo restores everything. So a deletion is stopped only if it
-//! does not end, or would take data along that no undo brings back: a volume's, or what an operator cleans up.
+//! A controller that has begun to delete objects goes on, and the ReplicaSet controller waits for the pods that the
+//! terminating namespace has refused. Once the deletion has finished, one undo restores everything. So the undo stops a
+//! deletion only if it is stuck, or would destroy data outside the store: a volume's, or what an operator cleans up.
 
 use std::time::Duration;
 
@@ -17,9 +17,9 @@ use crate::history::facts::{CLAIMS, ObjectFacts, VOLUMES, text};
 use crate::history::selection::with_prefix;
 use crate::{ApiClient, Dependents, KeySelection, SuggestedRetry, UndoKind, UndoPlan, UndoScope};
 
-/// The wait ends if no object goes for this long. Pods get 30 seconds to shut down.
+/// The wait ends if no object is deleted for this long. Pods get 30 seconds to shut down.
 const PATIENCE: Duration = Duration::from_secs(45);
-/// The same if no pod is left, and a finalizer holds an object.
+/// The shorter limit that applies if no pod is left, and a finalizer holds an object.
 const FINALIZER_PATIENCE: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -55,7 +55,8 @@ impl UndoPlan {
         Some((opening, commands.collect()))
     }
 
-    /// Returns `None` once all these deletions have ended. `progress` gets a key, and the number of its objects that are left.
+    /// Waits for the deletions that the plan would stop, and returns `None` once all have ended. `progress` gets the
+    /// key of a namespace or definition, and the number of its remaining objects.
     pub async fn await_deletions(
         &self,
         client: &ApiClient,
@@ -88,7 +89,7 @@ impl UndoPlan {
     }
 }
 
-/// A claim that the deletion may take, and whose volume would not outlast it. A custom resource may own any owned claim.
+/// Finds a claim whose volume the deletion may destroy. For a definition, every claim with an owner is at risk.
 async fn endangered_claim(
     client: &ApiClient,
     selection: &KeySelection,
@@ -111,8 +112,8 @@ async fn endangered_claim(
     Ok(None)
 }
 
-/// A custom resource, Service or Ingress that has a finalizer, or may have one. It may stand for a database, a snapshot or
-/// a public address.
+/// Finds a custom resource, Service or Ingress that has a finalizer, or may have one. Its finalizer may delete a
+/// database, a snapshot or a public address.
 async fn finalized_resource(
     client: &ApiClient,
     selection: &KeySelection,
@@ -129,7 +130,7 @@ async fn finalized_resource(
     Ok(found.map(|((key, _), _)| key))
 }
 
-/// The keys that a deletion has yet to take, as `read_each` wants them.
+/// The keys that a deletion has yet to remove, in the form that `read_each` takes.
 async fn objects_left(
     client: &ApiClient,
     selection: &KeySelection,

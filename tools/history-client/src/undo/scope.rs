@@ -14,14 +14,14 @@ use crate::{ApiClient, ChosenChanges, ClientError, KeySelection, LeasedKeys, Rev
 pub struct UndoScope {
     pub selection: KeySelection,
     pub kind: UndoKind,
-    /// Empty for a moment. All are later than `to`.
+    /// The chosen changes, which are all later than `to`. It is empty in an undo to a moment.
     pub changes: Arc<ChosenChanges>,
-    /// The revision of the moment, and the one that the plan starts from.
+    /// The revision that the undo goes back to, and the revision at which the plan is made.
     pub to: i64,
     pub now: i64,
-    /// Also put living keys back.
+    /// Also revert keys that exist, and have changed since.
     pub changed: bool,
-    /// Also delete keys that did not exist.
+    /// Also delete keys that did not exist at `to`.
     pub delete_new: bool,
     pub dependents: Dependents,
     /// Also write what may harm a running cluster, or cannot be checked.
@@ -31,12 +31,12 @@ pub struct UndoScope {
     pub except: HashSet<Bytes>,
 }
 
-/// The values that an undo writes.
+/// Which values an undo writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UndoKind {
-    /// The living ones without the chosen changes.
+    /// The living values, with the chosen changes reversed.
     Changes,
-    /// Those at the moment.
+    /// The values at the revision `to`.
     Moment,
 }
 
@@ -44,7 +44,7 @@ pub enum UndoKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dependents {
     Restore,
-    /// Warns of those that contain data.
+    /// Restores none, and warns of those that contain data.
     Warn,
 }
 
@@ -66,7 +66,7 @@ impl UndoScope {
         }
     }
 
-    /// Reverses changes that follow the revision `to`. A plan follows the rules of one cluster.
+    /// Reverses changes that follow the revision `to`. Fails if they belong to several clusters.
     pub fn of_changes(
         selection: &KeySelection,
         changes: ChosenChanges,
@@ -78,7 +78,7 @@ impl UndoScope {
         Ok(UndoScope { kind: UndoKind::Changes, changes: changes.into(), changed: true, delete_new: true, ..moment })
     }
 
-    /// Reverses the listed changes of some revisions in these parts of the store, of which there is at least one.
+    /// Reverses the changes that `history` lists for `revisions`, within `parts`. `parts` must not be empty.
     pub async fn of_revisions(
         client: &ApiClient,
         parts: &[KeySelection],
@@ -91,7 +91,7 @@ impl UndoScope {
             _ => parts.first().expect("there is a part").of_all_objects(),
         };
         let changes = ChosenChanges::of_revisions(client, &selection, parts, revisions).await?;
-        // However a single key is selected, it counts as named.
+        // If only one key has changed, it counts as named by the user.
         let selection = match Vec::from_iter(changes.keys().take(2)).as_slice() {
             [key] if !selection.names(key) => selection.of_key((*key).clone()),
             _ => selection,
@@ -99,8 +99,8 @@ impl UndoScope {
         UndoScope::of_changes(&selection, changes, to, now)
     }
 
-    /// The last revision at which the selection was whole, if it is deleted and `to` misses its life. `None` also for
-    /// an opaque namespace or definition, whose last version is from the end of its deletion.
+    /// The last revision before the selection's deletion began, if the selection is deleted and was not intact at `to`.
+    /// `None` also for an opaque namespace or definition, whose last version is from the end of its deletion.
     pub async fn before_deletion(&self, client: &ApiClient) -> Result<Option<i64>, ClientError> {
         let key = self.selection.container.as_ref().unwrap_or(&self.selection.keys.key);
         let mut versions = client.back_from(key.clone(), self.now);

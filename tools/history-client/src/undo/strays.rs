@@ -1,4 +1,4 @@
-//! Names the changes that may belong to an undo, but that it cannot prove to. Each gets its own command.
+//! Reports the changes that may belong to an undo, but cannot be proven to. Each gets its own suggested command.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +19,8 @@ use crate::history::helm_records::release_of;
 use crate::history::selection::with_prefix;
 use crate::{ApiClient, ChangeStory, ClientError, RevisionSet, SuggestedRetry, UndoPlan, UndoScope, one_key, pb};
 
-/// The objects that a namespace's deletion took below another prefix, as from OpenShift's second apiserver. A plan
-/// follows the rules of one prefix.
+/// Reports the objects that a namespace's deletion removed below another prefix, such as that of OpenShift's second
+/// apiserver. A plan covers only one prefix.
 pub(super) async fn name_elsewhere(
     client: &ApiClient,
     scope: &UndoScope,
@@ -48,7 +48,7 @@ pub(super) async fn name_elsewhere(
             continue;
         }
 
-        // Then the prefix is another cluster's.
+        // If that prefix has a namespace of this name itself, it belongs to another cluster.
         let own = prefix.key(NAMESPACES, &name);
         if !has_own_namespace.contains_key(&own) {
             has_own_namespace.insert(own.clone(), client.first_known(one_key(own.clone())).await?.is_some());
@@ -63,7 +63,7 @@ pub(super) async fn name_elsewhere(
     Ok(())
 }
 
-/// The apiserver's prefix, if the value is an object in this namespace. Of an opaque one, the key tells.
+/// The apiserver's prefix, if the value is an object in this namespace. For an opaque value, only the key is used.
 fn prefix_of(key: &[u8], value: &[u8], namespace: &str) -> Option<KubeRegistry> {
     let identity = match StoredValue::of(value) {
         StoredValue::Object(identity) => identity,
@@ -76,7 +76,8 @@ fn prefix_of(key: &[u8], value: &[u8], namespace: &str) -> Option<KubeRegistry> 
     if identity.namespace == namespace { KubeRegistry::of_object(key, &identity) } else { None }
 }
 
-/// The opaque objects that were written beside a chosen run of Helm. Only an object's annotations name its release.
+/// Reports the opaque objects that were written during a chosen run of Helm. Their annotations, which would name their
+/// release, cannot be read.
 pub(super) async fn name_in_helm_runs(
     client: &ApiClient,
     scope: &UndoScope,
@@ -112,7 +113,7 @@ pub(super) async fn name_in_helm_runs(
             }
         }
 
-        // Helm writes its objects in one go. Most of a long run is the wait for hooks and pods.
+        // Only writes close to a chosen one count. Helm writes in bursts, and otherwise waits for hooks and pods.
         let mut doubtful = BTreeMap::<Bytes, Vec<i64>>::new();
         for (key, moment) in others {
             if own_times.iter().any(|time_ms| time_ms.abs_diff(moment.time_ms) <= PAUSE_MS) {

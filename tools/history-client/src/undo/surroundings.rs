@@ -1,4 +1,4 @@
-//! Reads what the store has around the keys of a plan, and then decides without any call which writes could do harm.
+//! Reads the objects that relate to a plan's keys, and then decides without further calls which writes could do harm.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -15,7 +15,7 @@ use super::{helm, opaque, owners};
 use crate::history::helm_records::release_of;
 use crate::{ApiClient, ClientError, UndoPlan, UndoScope};
 
-/// The facts beside a key's own versions. `force` needs none of the first six.
+/// The facts about a plan, apart from its keys' own versions. With `force`, the first six fields stay empty.
 #[derive(Default)]
 pub(super) struct Surroundings {
     pub(super) encryption: BTreeMap<String, ResourceKeys>,
@@ -28,13 +28,13 @@ pub(super) struct Surroundings {
     pub(super) address_users: Vec<AddressUsers>,
     pub(super) restored: HashSet<Bytes>,
     pub(super) gone_containers: HashSet<Bytes>,
-    /// By uid.
+    /// The uids of the owners that exist.
     pub(super) living_owners: HashSet<String>,
     pub(super) rollout_owners: PossibleOwners,
 }
 
 impl Surroundings {
-    /// The actions must have their final versions.
+    /// Reads all facts. The actions must already have the versions that they will write.
     pub(super) async fn read(client: &ApiClient, scope: &UndoScope, plan: &UndoPlan) -> Result<Self, ClientError> {
         let actions = plan.actions.as_slice();
         let checked = if scope.force { &[] } else { actions };
@@ -57,7 +57,7 @@ impl Surroundings {
 }
 
 impl UndoPlan {
-    /// Drops the actions that could do harm. Each step sees what the steps before it have left.
+    /// Drops the actions that could do harm. Each step sees only the actions that the earlier steps have left.
     pub(super) fn withhold_harm(&mut self, scope: &UndoScope, found: Surroundings) {
         let registry = &scope.selection.registry;
         self.left_out.retain(|(key, _)| !found.restored.contains(key));
@@ -79,13 +79,13 @@ impl UndoPlan {
             found.object_users.withhold_deletions(registry, self);
         }
 
-        // An owner that was dropped above leaves orphans.
+        // This comes late, because an owner that was dropped above leaves orphans.
         owners::leave_orphans_out(scope, self, &found.gone_containers, found.living_owners);
         late_rollouts::defer(scope, self, found.rollout_owners);
     }
 
-    /// An object that keeps its chosen change may need what was created with it, such as a ConfigMap that it mounts.
-    /// Helm's records must go on describing it, too.
+    /// Withholds all deletions of objects and rewrites of Helm's records if an object keeps its chosen change. That
+    /// object may need what was created with it, such as a ConfigMap, and Helm's records must still describe it.
     fn keep_what_may_be_needed(&mut self, scope: &UndoScope) {
         let registry = &scope.selection.registry;
         let withheld = self.left_out.iter().filter(|(_, why)| why.keeps_change()).map(|(key, _)| key);

@@ -1,4 +1,4 @@
-//! Does to a new version of a living object what an apiserver does in an update: validates it, and counts generations.
+//! Treats a new version of a living object as an apiserver's update would: validates it, and raises its generation.
 
 use bytes::Bytes;
 use objects::internal::{encoded_like, exact_tree};
@@ -9,24 +9,24 @@ use super::validation::{self, ApiRefusal};
 use crate::history::bookkeeping::MANAGERS;
 use crate::history::facts::{items, text};
 
-/// A DaemonSet's controller takes every pod with this number for current, so no number may be used twice.
+/// A DaemonSet's controller considers every pod with this number up to date, so no number may be used twice.
 pub(super) const TEMPLATE_GENERATION: &str = "/metadata/annotations/deprecated.daemonset.template.generation";
 pub(super) const GENERATION: &str = "/metadata/generation";
 
-/// What an apiserver would store, and why it would not.
+/// The value that an apiserver would store, and its reason to refuse the update, if any.
 pub(super) struct ObjectUpdate {
     pub(super) value: Bytes,
     pub(super) refusal: Option<ApiRefusal>,
 }
 
 impl ObjectUpdate {
-    /// The update of a living object with this generation to an old version. `None` if their types or encodings differ.
+    /// Updates a living object, which has `generation`, to an old version. `None` if their types or encodings differ.
     pub(super) fn back_to(old: &[u8], living: &[u8], generation: i64) -> Option<ObjectUpdate> {
         let generation = (generation > 0).then_some(generation.saturating_add(1));
         Some(ObjectUpdate::of(living, edited(old, ObjectEdit { generation, living: Some(living) })?))
     }
 
-    /// A value that does not fit a tree stays as it is.
+    /// Updates `living` to `value`. If either cannot be decoded exactly, `value` stays as it is, and is not validated.
     pub(super) fn of(living: &[u8], value: Vec<u8>) -> ObjectUpdate {
         let Some((old, mut new)) = exact_tree(living).zip(exact_tree(&value)) else {
             return ObjectUpdate { value: value.into(), refusal: None };
@@ -71,7 +71,7 @@ fn drop_node_ports(object: &mut Value) {
     }
 }
 
-/// A Service that was deleted and made anew has other addresses. They stay, unless the user had chosen the old ones.
+/// Keeps the cluster IPs that a recreated Service has now, unless the user had set the old ones explicitly.
 fn keep_cluster_ips(old: &Value, new: &mut Value) {
     let has_address = |object: &Value| {
         ["/apiVersion", "/kind"].map(|path| text(object, path)) == ["v1", "Service"]

@@ -1,7 +1,7 @@
 //! The rules of an apiserver that an undo can break, although the apiserver has accepted each version.
 //!
-//! Some changes go only one way, such as making a ConfigMap immutable. And two valid versions can merge into an invalid
-//! one: the undo removes a volume, which a later edit has mounted.
+//! Some changes are irreversible, such as making a ConfigMap immutable. Two valid versions can also merge into an
+//! invalid one, for example if the undo removes a volume that a later edit has mounted.
 
 use std::collections::HashSet;
 
@@ -48,7 +48,7 @@ pub enum ApiRefusal {
 }
 
 pub(super) fn refusal(old: &Value, new: &Value) -> Option<ApiRefusal> {
-    // A custom resource may have the name of a built-in kind.
+    // Skip custom resources, which may have the name of a built-in kind.
     let group = text(old, "/apiVersion").split_once('/').map_or("", |(group, _)| group);
     if group.contains('.') && !group.ends_with(".k8s.io") {
         return None;
@@ -105,7 +105,7 @@ fn one_way_change(old: &Value, new: &Value) -> Option<ApiRefusal> {
     }
 }
 
-/// A pod may get other images, more tolerations, fewer gates and an earlier deadline.
+/// True if a pod only gets other images, more tolerations, fewer scheduling gates or an earlier deadline.
 fn is_pod_update(old: &Value, new: &Value) -> bool {
     let includes = |all, some, path| items(some, path).iter().all(|item| items(all, path).contains(item));
     let deadline = |pod: &Value| pod.pointer("/spec/activeDeadlineSeconds").and_then(Value::as_i64).unwrap_or(i64::MAX);
@@ -127,7 +127,7 @@ fn is_pod_update(old: &Value, new: &Value) -> bool {
         && rest(old) == rest(new)
 }
 
-/// Fields of one version that do not fit together.
+/// Finds fields of one object that contradict each other.
 fn contradiction(object: &Value) -> Option<&'static str> {
     let number = |path| object.pointer(path).and_then(Value::as_i64);
     match text(object, "/kind") {

@@ -1,7 +1,7 @@
 //! Keeps a large plan small: it holds only its first values, and reads the others again for each transaction.
 //!
-//! The rules that relate keys to each other see only [`ValueFacts`]. A value is read in the way that the plan had found
-//! it, at the plan's own revisions, so it is the same unless the server has dropped it meanwhile.
+//! The rules that relate keys to each other see only [`ValueFacts`]. A value is reread in the same way and at the same
+//! revisions as for the plan. So it is the same value, unless the server has dropped it meanwhile.
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -18,7 +18,7 @@ use crate::client::{READS_AT_ONCE, detached};
 use crate::history::helm_records::is_unfinished;
 use crate::{ApiClient, ClientError, KubeRegistry, RevisionSet, UndoScope, one_key, pb};
 
-/// The values that a plan holds, and those that it reads at a time.
+/// The most bytes of values that a plan holds, and the most that it rereads at a time.
 const HELD_BYTES_MAX: usize = 8 << 20;
 const WINDOW_BYTES_MAX: usize = 2 << 20;
 /// The memory that two held values take beside their bytes.
@@ -31,27 +31,27 @@ pub(super) struct ActionValues {
     pub(super) replaced: Option<Bytes>,
 }
 
-/// What values are read for.
+/// The purpose for which values are read.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum ValueUse {
-    /// Only the steps that show a value get it, and without the undo's entry among its managers.
+    /// To show the plan. Only the actions that show a value get it, and without the undo's `managedFields` entry.
     Preview,
     Write,
 }
 
-/// What the rules need of one value.
+/// The facts about one value that the rules need.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ValueFacts {
     pub(super) encryption: Option<EncryptionKey>,
     pub(super) addresses: Vec<UniqueAddress>,
-    /// The keys of the objects that it names as a workload.
+    /// For a workload, the keys of the objects that it refers to.
     pub(super) named: Vec<Bytes>,
-    /// It is a record that Helm wrote in the middle of a run.
+    /// True for a record that Helm wrote in the middle of a run.
     pub(super) is_unfinished: bool,
 }
 
 impl ValueFacts {
-    /// `None` for most values, which have no such facts.
+    /// The facts of a value; `None` for most values, which have none.
     pub(super) fn of(registry: &KubeRegistry, key: &[u8], value: &[u8]) -> Option<Box<ValueFacts>> {
         let facts = ValueFacts {
             encryption: EncryptionKey::of(value),
@@ -76,14 +76,14 @@ impl KeyAction {
         self.values().replaced.as_ref()
     }
 
-    /// Does nothing if the values are not held: the caller must also record how `load` gets this one.
+    /// Replaces the value to write, if it is held. Otherwise the caller must make `load` compute the same value.
     pub(super) fn set_value(&mut self, value: Bytes) {
         if let Some(values) = &mut self.values {
             values.value = Some(value);
         }
     }
 
-    /// Makes the edits that follow all decisions. It must run once for each reading of the values.
+    /// Makes the final edits, once the plan is decided. It must run exactly once each time the values are read.
     pub(super) fn finish_value(&mut self, registry: &KubeRegistry, purpose: ValueUse) -> Result<(), ClientError> {
         if self.facts.is_object
             && let Some(value) = self.value()
@@ -149,7 +149,7 @@ impl UndoPlan {
     }
 }
 
-/// Gives the actions that lack their values the finished ones.
+/// Reads and finishes the values of the actions that lack them.
 pub(super) async fn load(
     client: &ApiClient,
     scope: &UndoScope,
@@ -158,7 +158,7 @@ pub(super) async fn load(
 ) -> Result<(), ClientError> {
     actions.retain(|action| action.values.is_none() && (purpose == ValueUse::Write || action.shows_values()));
     let registry = &scope.selection.registry;
-    // One range finds the keys of a run.
+    // A run is a sequence of keys that one range request can read.
     let is_same_run = |one: &&mut KeyAction, next: &&mut KeyAction| {
         (one.as_of, registry.folder(&one.key)) == (next.as_of, registry.folder(&next.key))
             && one.key < next.key
@@ -173,7 +173,7 @@ pub(super) async fn load(
     actions.into_iter().try_for_each(|action| action.finish_value(registry, purpose))
 }
 
-/// True if the value may be a merge, which no revision has.
+/// True if the value may be the result of a merge, and so cannot be read at any revision.
 fn is_merged(action: &KeyAction) -> bool {
     let is_lone_deletion = |set: &RevisionSet| action.revives.is_some() && set.count() == 1;
     action.facts.is_object && action.reverses.as_ref().is_some_and(|set| !is_lone_deletion(set))
@@ -195,7 +195,7 @@ async fn load_run(client: &ApiClient, scope: &UndoScope, run: &mut [&mut KeyActi
     let has_living = run.iter().any(|action| action.guard != 0);
     let living = if has_living { versions_at(client, &keys, scope.now).await } else { vec![None; keys.len()] };
     for ((action, mut before), mut after) in run.iter_mut().zip(wanted).zip(living) {
-        // The history of a busy key has its last value only in the deletion.
+        // For a busy key, the history may keep the last value only with the deletion.
         if !action.deletes() && before.as_ref().is_none_or(|kv| kv.mod_revision != action.mod_revision) {
             let next = client.back_from(action.key.clone(), action.as_of + 1).next().await?;
             before = next.and_then(|change| if change.before_is_corrupt { None } else { change.before });
@@ -210,8 +210,8 @@ async fn load_run(client: &ApiClient, scope: &UndoScope, run: &mut [&mut KeyActi
     Ok(())
 }
 
-/// For keys in order. The range between them may be forbidden, corrupt or no longer kept: the caller reads each missing
-/// key by itself, and gets the error that concerns it.
+/// Reads sorted keys with one range request, and ignores errors. The range may be forbidden, corrupt or no longer kept.
+/// The caller then reads each missing key by itself, and gets that key's own error.
 async fn versions_at(client: &ApiClient, keys: &[Bytes], revision: i64) -> Vec<Option<KeyValue>> {
     let mut versions = vec![None; keys.len()];
     let Some((first, last)) = keys.first().zip(keys.last()) else { return versions };
@@ -231,7 +231,7 @@ async fn versions_at(client: &ApiClient, keys: &[Bytes], revision: i64) -> Vec<O
 }
 
 impl KeyAction {
-    /// `change` has the wanted version and the living one, as for the verdict.
+    /// Sets the action's values. As in `VersionPair`, `change` has the wanted version and the living one.
     fn take_versions(&mut self, change: pb::Change) -> Result<(), ClientError> {
         let value = match (&change.before, self.updated_generation) {
             _ if self.deletes() => None,

@@ -19,11 +19,11 @@ pub(super) enum KeyVerdict {
     /// Only the bookkeeping of controllers differs.
     SameInSubstance,
     LeftOut(LeftOutReason),
-    /// `None` deletes the key.
+    /// Write this value; `None` deletes the key.
     Write(Option<Bytes>),
 }
 
-/// The wanted version is the change's `before`, and the living one its `after`.
+/// The two versions of a key. The wanted version is the change's `before`, and the living one is its `after`.
 pub(super) struct VersionPair<'a> {
     scope: &'a UndoScope,
     change: &'a pb::Change,
@@ -82,7 +82,7 @@ impl<'a> VersionPair<'a> {
             (None, _) if (PROTECTED.contains(&self.folder) || is_foreign) && !force => {
                 KeyVerdict::LeftOut(LeftOutReason::ContainsData)
             }
-            // Its finalizers are at work.
+            // The object is being deleted already, so let its finalizers finish.
             (None, _) if self.new.is_terminating && !force => KeyVerdict::Same,
             (None, _) => KeyVerdict::Write(None),
             (Some(old), Some(living)) if self.kind == ActionKind::Revert => {
@@ -97,12 +97,12 @@ impl<'a> VersionPair<'a> {
 
     fn reverted(&self, old: &KeyValue, living: &KeyValue) -> Result<KeyVerdict, LeftOutReason> {
         let force = self.scope.force;
-        // The mark of its deletion looks like any edit, and removing it does not end the deletion.
+        // Its `deletionTimestamp` cannot be told from an edit, and removing it would not stop the deletion.
         if self.folder == NAMESPACES && self.new.is_opaque && self.scope.kind == UndoKind::Changes && !force {
             return Err(LeftOutReason::MayBeTerminating);
         }
 
-        // One life of a key has one uid. A namespace has no generation, and its status only tells of its deletion.
+        // Such a value can be written unread: its uid is unchanged, and it has no generation or status to preserve.
         let needs_no_edit =
             (!has_status(self.folder) || self.folder == NAMESPACES) && old.create_revision == living.create_revision;
         if (self.old.is_opaque || self.new.is_opaque) && !needs_no_edit && !force {
@@ -126,7 +126,7 @@ impl<'a> VersionPair<'a> {
     }
 }
 
-/// 0 for a missing key.
+/// The lease id of a version; 0 without a lease, and for a missing key.
 pub(super) fn lease_of(version: Option<&KeyValue>) -> i64 {
     version.map_or(0, |version| version.lease)
 }
