@@ -356,7 +356,7 @@ impl Start<'_> {
 
     fn under_lock(&self) -> Result<StartStep, StartRefusal> {
         let member = self.flags.member.ok_or(StartRefusal::InvalidMemberFlags)?;
-        let log = self.facts.log.expect("OpenLog has run");
+        let log = self.facts.log.expect("OpenWal has run");
         let is_ahead = |step| self.is_ahead(StartStep::Prepare(step));
         let may_force = self.facts.may_force;
         let wants_snapshot = self.facts.defect.is_some_and(|defect| !defect.needs_new_id());
