@@ -134,6 +134,29 @@ groups:
         annotations:
           summary: "The backup of {{ $labels.instance }} has a hole; `sternpost backup list` shows it."
           description: "See docs/operate/troubleshooting.md#backup in Sternpost's manual."
+      - alert: SternpostReplicaBehind
+        expr: sternpost_replica_lag_seconds > 30 and sternpost_replica_stopped == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The replica {{ $labels.instance }} is {{ $value }} seconds behind its etcd; run `sternpost status`."
+          description: "See docs/migrate/beside-etcd.md#watch-it in Sternpost's manual."
+      - alert: SternpostReplicaStopped
+        expr: sternpost_replica_stopped > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The replica {{ $labels.instance }} has stopped, and may have writes that its etcd has lost; run `sternpost status`."
+          description: "See docs/migrate/beside-etcd.md#watch-it in Sternpost's manual."
+      - alert: SternpostReplicaHashesDiffer
+        expr: sternpost_replica_hashes_differ > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The replica {{ $labels.instance }} and its etcd have different data; run `sternpost status`."
+          description: "See docs/migrate/beside-etcd.md#watch-it in Sternpost's manual."
       - alert: SternpostManyDeniedCalls
         # Clients learn by a refusal that their token has expired, and etcdctl's health check takes a denial for success.
         expr: |

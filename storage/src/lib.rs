@@ -84,6 +84,7 @@ pub use model::snapshot::SnapshotInfo;
 pub use model::types::{Digest, LeaseId, MemberId, Position, Revision, RevisionPair, WalId, WatchId, WriterId};
 pub use mvcc::apply::command::{BUMP_UNIT, COMMAND_BYTES_MAX, LARGE_COMMAND_BYTES_MAX};
 pub use mvcc::apply::recovery::{RecoveredState, RevisionBump};
+pub use mvcc::apply::replica::{SourceAccess, SourceChange, SourcePut, SourceRecord};
 pub use offline::import::{Import, ImportReport, ImportedLease};
 pub use offline::salvage::{SalvageReport, salvage, salvage_and_raise};
 pub use offline::snapshot::{EtcdMembers, SnapshotFile, SnapshotStream, StoppedEtcd, StoppedMember};

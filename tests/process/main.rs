@@ -10,6 +10,7 @@ mod members;
 mod memory;
 mod operating;
 mod refusing;
+mod replica;
 mod shrinking;
 mod snapshots;
 mod tls;

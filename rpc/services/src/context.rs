@@ -4,11 +4,13 @@ use std::future::Future;
 use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream};
-use futures_util::{Stream, StreamExt};
+use futures_util::{FutureExt, Stream, StreamExt};
 use rpc_members::{MemberAdmission, Node};
 use rpc_net::memory::replies;
 use rpc_state::errors::RequestErrors;
+use rpc_state::replica::Replica;
 use rpc_wire::pb::etcdserverpb::ResponseHeader;
+use rpc_wire::status;
 use storage::wal::Standing;
 use storage::{Error, Keyspace, MemberId, Revision};
 use tokio::sync::{Semaphore, watch};
@@ -63,7 +65,16 @@ impl Context {
     /// included. A read that follows is linearizable.
     pub(super) async fn barrier(&self) -> Result<(), Status> {
         self.config.node.check_not_stalled()?;
-        self.config.node.barrier().await.map_err(|error| self.errors().report(&error))
+        self.config.node.barrier().await.map_err(|error| self.errors().report(&error))?;
+        match self.replica() {
+            Some(replica) => replica.barrier().await,
+            None => Ok(()),
+        }
+    }
+
+    /// `None` unless the server follows an etcd.
+    pub(super) fn replica(&self) -> Option<&Arc<dyn Replica>> {
+        self.config.state.replica.get()
     }
 
     /// Answers a stream of requests with `answer`, until the future from `end` resolves with an error. `end` is told
@@ -79,10 +90,17 @@ impl Context {
         S: Stream<Item = Result<T, Status>> + Send + 'static,
         E: Future<Output = Status> + Send + 'static,
     {
-        let end = end(&self.config.node, MemberAdmission::needs_leader(request.metadata().as_ref()));
+        let needs_leader = MemberAdmission::needs_leader(request.metadata().as_ref());
+        let end = match self.replica().cloned() {
+            // For a replica, its source stands in the place of a leader.
+            Some(replica) if needs_leader => {
+                Some(async move { replica.interrupted().map(|()| status::leaderless()).await }.boxed())
+            }
+            _ => end(&self.config.node, needs_leader).map(FutureExt::boxed),
+        };
         let answers = answer(request.into_inner()).boxed();
         let Some(end) = end else { return Response::new(answers) };
-        let answers = answers.take_until(Box::pin(end));
+        let answers = answers.take_until(end);
         let answers = stream::unfold(answers, |mut answers| async move {
             let next = answers.next().await.or_else(|| answers.take_result().map(Err))?;
             Some((next, answers))

@@ -93,6 +93,15 @@ impl Lease for LeaseService {
         let _reservation = if keys { Some(call.reserve_reply().await) } else { None };
         let mut lease = call.read_lease(LeaseId(id), keys).await?;
 
+        if let Some(replica) = self.context.replica() {
+            let keys = lease.map(|lease| lease.keys).unwrap_or_default();
+            let of_source = replica.time_to_live(LeaseId(id)).await?;
+            return Ok(Response::new(pb::LeaseTimeToLiveResponse {
+                header: self.context.header_now(),
+                keys,
+                ..of_source
+            }));
+        }
         if let Some(counted_here) = lease.as_ref().map(|lease| lease.ttl) {
             let ttl = self.context.config.node.time_to_live(LeaseId(id), counted_here).await?;
             lease = lease.zip(ttl).map(|(mut lease, ttl)| {
@@ -124,7 +133,10 @@ impl Lease for LeaseService {
         let (call, _) = self.context.begin(request).await?;
         let _reservation = call.reserve_reply().await;
         let header = self.context.header_now();
-        let mut leases = self.context.keyspace.leases();
+        let mut leases = match self.context.replica() {
+            Some(replica) => replica.leases().await?.leases.iter().map(|lease| LeaseId(lease.id)).collect(),
+            None => self.context.keyspace.leases(),
+        };
         if !self.context.keyspace.replica().keeps_time() {
             // Only the leader knows the order of expiry.
             leases.sort_unstable();

@@ -19,5 +19,6 @@ pub mod backup;
 pub mod errors;
 pub mod file_id;
 pub mod metrics;
+pub mod replica;
 pub mod state;
 pub mod traffic;

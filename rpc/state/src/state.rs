@@ -6,11 +6,13 @@ use std::sync::{Arc, OnceLock};
 use compaction::Progress;
 use rpc_net::memory::Memory;
 use rpc_net::meters::CallTiming;
+use rpc_wire::pb::sternpost::v1 as pb;
 use storage::Keyspace;
 
 use crate::backup::SharedBackupState;
 use crate::errors::RequestErrors;
 use crate::metrics::Metrics;
+use crate::replica::Replica;
 use crate::traffic::Traffic;
 
 /// Code that only counts takes `metrics` alone.
@@ -27,6 +29,8 @@ pub struct ServerState {
     pub metrics: Arc<Metrics>,
     /// The flags in which all members must agree, with their values.
     pub shared_flags: OnceLock<BTreeMap<String, String>>,
+    /// Set before a server with `--replica-of` serves.
+    pub replica: OnceLock<Arc<dyn Replica>>,
 }
 
 impl ServerState {
@@ -39,11 +43,17 @@ impl ServerState {
             errors: RequestErrors::default(),
             metrics,
             shared_flags: OnceLock::new(),
+            replica: OnceLock::new(),
         }
+    }
+
+    /// `None` unless the server is a replica.
+    pub fn replica_status(&self) -> Option<pb::Replica> {
+        self.replica.get().map(|replica| replica.status())
     }
 
     /// The page for Prometheus; see [`Metrics::page`].
     pub fn metrics_page(&self, keyspace: &Keyspace, quota_bytes: i64, retention: &Progress) -> String {
-        self.metrics.page(keyspace, quota_bytes, retention, &self.memory, &self.backup)
+        self.metrics.page(keyspace, quota_bytes, retention, &self.memory, &self.backup, self.replica_status().as_ref())
     }
 }

@@ -78,6 +78,9 @@ pub(crate) fn single_node_settings(
     })?;
 
     let has_file = flags.iter().any(|flag| flag.trim_start_matches('-').starts_with("config-file"));
+    if settings.replica.is_some() {
+        return Err(StartError::Settings("only the program runs a replica; leave out --replica-of".to_owned()));
+    }
     if has_file || settings.data_dir != data_dir || settings.node.replicated != Some(false) {
         let why =
             "it is a single node with a directory of its own; leave out --data-dir, --replicated and --config-file";

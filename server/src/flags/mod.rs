@@ -28,6 +28,7 @@ mod obstacles;
 mod overridden;
 #[cfg(test)]
 mod reference_tests;
+mod replica;
 mod root_password;
 mod settings;
 mod table;
@@ -152,6 +153,7 @@ fn survey(
     settings.shared_flags = canonical::shared_flags(&given, &settings);
     settings.adoption.is_typed = is_adoption_typed;
     settings.root_password = obstacles.record(root_password::read(variables)).flatten();
+    replica::apply(&matches, &mut settings, &mut obstacles);
     check_no_discovery(&given, &settings.data_dir, &mut obstacles);
     if let Some(file) = &file {
         overridden::check(&overridden, &given, &settings.data_dir, file, &mut obstacles);

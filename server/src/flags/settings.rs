@@ -85,6 +85,8 @@ pub(crate) struct Settings {
     pub(crate) backup: Option<BackupSettings>,
     /// The operator has confirmed that there is none.
     pub(crate) wants_no_backup: bool,
+    /// `None` unless the server follows an etcd.
+    pub(crate) replica: Option<tools_replica::ReplicaSettings>,
     /// The web UI.
     pub(crate) ui: UiSettings,
     /// How often to see whether rewriting the database file is worth it; none: only when asked.
@@ -149,6 +151,7 @@ pub(super) fn build(
         tokens: access::tokens(matches, &mut warnings, obstacles),
         passwords: access::passwords(matches, &mut warnings),
         root_password: None,
+        replica: None,
         web: access::web(matches),
         name,
         listen,

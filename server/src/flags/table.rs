@@ -57,6 +57,7 @@ const LOGGING: &str = "Logging and metrics";
 const HISTORY: &str = "Kept history (Sternpost's own)";
 const WEB_UI: &str = "Web UI (Sternpost's own)";
 const BACKUP: &str = "Continuous backup (Sternpost's own)";
+const REPLICA: &str = "Replica of an etcd (Sternpost's own)";
 const MEMORY: &str = "Memory and files (Sternpost's own)";
 
 const fn flag(
@@ -197,6 +198,12 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(BACKUP, "no-backup", Kind::Switch, "BOOL", "false", "Confirm that a store which had a continuous backup runs without one"),
     flag(BACKUP, "restore-if-missing", Kind::Switch, "BOOL", "false", "Restore the newest backup if a single node starts without a data directory"),
     flag(BACKUP, "backup-identity-file", Kind::Text, "FILES", "", "Private age keys for that restore, comma-separated"),
+    flag(REPLICA, "replica-of", Kind::Text, "URLS", "",
+        "Follow the etcd with these client URLs, comma-separated, and serve its data read-only; the default quota is then 8 GiB"),
+    flag(REPLICA, "replica-cacert", Kind::Text, "FILE", "", "CA certificates that verify that etcd, in PEM; needed with https"),
+    flag(REPLICA, "replica-cert", Kind::Text, "FILE", "", "Client certificate for that etcd; the replica's own clients then need certificates too"),
+    flag(REPLICA, "replica-key", Kind::Text, "FILE", "", "The private key of that certificate"),
+    flag(REPLICA, "replica-user-file", Kind::Text, "FILE", "", "File with NAME:PASSWORD of a user of that etcd who has the role root"),
     flag(MEMORY, "cache-bytes", Kind::Size, "BYTES", "", "Page cache of the database file [default: 64 MiB, less below 512 MiB of memory]"),
     flag(MEMORY, "recent-bytes", Kind::Size, "BYTES", "", "Memory for changes that are not yet in the database file [default: 25 % of the live data, from 64 to 512 MiB; less with little memory or disk]"),
     flag(MEMORY, "recent-changes", Kind::Count, "N", "", "Number of changes that may wait for the database file [default: 400000, or one per 32 KiB of the volume]"),

@@ -58,7 +58,8 @@ pub(crate) fn opened(settings: &Settings, keyspace: &Keyspace) {
     for error in &status.opened.damage {
         warn!(%error, "the log is damaged where it is not needed any more: the database file has what was there");
     }
-    if settings.retention == Policy::KeepAll && keyspace.maintenance().has_apiserver_compactor() == Ok(false) {
+    let compacts_on_request = settings.retention == Policy::KeepAll && settings.replica.is_none();
+    if compacts_on_request && keyspace.maintenance().has_apiserver_compactor() == Ok(false) {
         info!(
             "old revisions stay until a client compacts, as an apiserver or `sternpost compact` does; or set --auto-compaction-retention=1h"
         );
@@ -144,5 +145,6 @@ pub(crate) fn first_steps<'a>(settings: &Settings, mut bound: impl Iterator<Item
         None => format!(" --endpoints {}", quoted(&local_url)),
     };
 
-    info!("try `sternpost put colour blue{flags}`; {web_ui}");
+    let command = if settings.replica.is_some() { "status" } else { "put colour blue" };
+    info!("try `sternpost {command}{flags}`; {web_ui}");
 }

@@ -12,6 +12,7 @@ use rpc_state::errors::RequestErrors;
 use rpc_state::metrics::Role;
 use rpc_state::state::ServerState;
 use storage::{Environment, MemberDirectory};
+use tools_replica::EtcdReplica;
 use tracing::{error, warn};
 
 use super::client_tls::ClientTls;
@@ -34,6 +35,8 @@ pub(super) struct BoundServer {
     signals: Signals,
     /// The log stays silent until a start has succeeded or turns out slow, so that a refusal is one line.
     announced: Once,
+    /// Set by the start of a server with `--replica-of`.
+    replica: Option<Arc<EtcdReplica>>,
 }
 
 /// Why a start gave no node.
@@ -49,6 +52,9 @@ impl BoundServer {
     pub(super) async fn bind(mut settings: Settings) -> Result<BoundServer, String> {
         let signals = Signals::install().map_err(|error| format!("cannot handle signals: {error}"))?;
         settings.tls.as_ref().map(TlsSettings::check).transpose()?;
+        if let Some(replica) = &settings.replica {
+            replica.check_ports(&settings.listen).await?;
+        }
         let listeners = edge::bind(&settings.listen).await?;
         settings.advertise_client_urls = announce::client_urls(&settings, listeners.iter().map(Listener::endpoint));
         settings.learn_directory(is_member(&settings));
@@ -57,7 +63,7 @@ impl BoundServer {
         logging::flush_at_exit(&state.metrics.calls.audit);
         tokio::spawn(LoadedCertificates::log_expiries(Arc::downgrade(&state.metrics.certificates)));
         let tls = ClientTls::new(settings.tls.clone(), &state.metrics.certificates);
-        Ok(BoundServer { settings, listeners, tls, state, signals, announced: Once::new() })
+        Ok(BoundServer { settings, listeners, tls, state, signals, announced: Once::new(), replica: None })
     }
 
     /// Serves until a signal or a final error.
@@ -118,6 +124,10 @@ impl BoundServer {
                 let_go();
                 serving.end_to_heal(order, &mut self.signals).await
             }
+            () = unless_directory_is_lost(&node, snapshot_to_apply(self.replica.clone())) => {
+                let_go();
+                serving.end_to_apply_snapshot(&mut self.signals).await
+            }
             growth = unless_directory_is_lost(&node, node.growth()) => return Ok(growth),
         })
     }
@@ -143,7 +153,7 @@ impl BoundServer {
 
     /// Everything before the first request, with the startup server answering meanwhile.
     async fn start(&mut self, inheritance: Option<Inheritance>) -> Result<ServingNode, NoStart> {
-        let BoundServer { settings, listeners, tls, state, signals, announced } = self;
+        let BoundServer { settings, listeners, tls, state, signals, announced, replica } = self;
         let progress = StartProgress::default();
         // Reading the members from a log may take long, and clients must not settle here meanwhile.
         progress.set_has_peers(settings.node.lists_peers() || is_member(settings));
@@ -153,6 +163,11 @@ impl BoundServer {
             let opened = opening::open(settings, Environment::system(), state, &progress, inheritance).await;
             let node = opened.map_err(|error| NoStart::of(error, settings, None))?;
             let tls = tls.load().map_err(NoStart::Refused)?;
+            if let Some(of_replica) = &settings.replica {
+                let started = EtcdReplica::start(of_replica, &settings.store_dir(), node.keyspace()).await;
+                let started = started.map_err(|why| NoStart::of(StartError::Refused(why), settings, None))?;
+                state.replica.get_or_init(|| replica.insert(started).clone());
+            }
             let wired = WiredNode::new(node, settings, state);
             let arrival = async {
                 startup_server.learn(Node::clone(&wired.node), wired.services.clone());
@@ -213,6 +228,14 @@ async fn corrupt_row_to_resync(node: &Node, errors: &RequestErrors) -> RestartOr
     let corruption = errors.corruption().await;
     node.await_leave().await;
     RestartOrder::new(Defect::CorruptRows, corruption)
+}
+
+/// Waits until a replica has fetched a snapshot that only a start can apply.
+async fn snapshot_to_apply(replica: Option<Arc<EtcdReplica>>) {
+    match replica {
+        Some(replica) => replica.has_snapshot().await,
+        None => std::future::pending().await,
+    }
 }
 
 /// The open reports a directory that cannot be read.

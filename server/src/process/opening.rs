@@ -30,6 +30,15 @@ pub(crate) async fn open(
     progress: &StartProgress,
     inheritance: Option<Inheritance>,
 ) -> Result<Node, StartError> {
+    match &settings.replica {
+        Some(replica) => {
+            progress.enter(StartStage::Importing);
+            tools_replica::prepare_directory(replica, &settings.data_dir, &settings.storage).await
+        }
+        None => tools_replica::check_no_replica(&settings.store_dir()),
+    }
+    .map_err(StartError::Refused)?;
+
     let opening = Opening {
         dir: settings.data_dir.clone(),
         options: settings.storage.clone(),

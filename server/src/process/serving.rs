@@ -203,6 +203,16 @@ impl ServingNode {
         signals.end_or(|| restart::replace_process(None))
     }
 
+    /// Restarts a replica in order. No client may see the states between its last revision and the snapshot's.
+    pub(crate) async fn end_to_apply_snapshot(&mut self, signals: &mut Signals) -> ExitCode {
+        info!("starting again to apply a snapshot of etcd; clients wait");
+        let code = self.drain_and_close().await;
+        if code != ExitCode::SUCCESS {
+            return code;
+        }
+        signals.end_or(|| restart::replace_process(None))
+    }
+
     /// Tells clients and ends with 1. The keyspace is left as it is: nothing more must be written to a disk that
     /// failed.
     pub(crate) async fn end_after_failure(&mut self, error: &storage::Error) -> ExitCode {

@@ -62,7 +62,7 @@ pub(crate) fn api(node: &Node, settings: &Settings, state: &Arc<ServerState>, st
     };
     Grpc {
         routes: routes(keyspace.clone(), config).prepare().into_axum_router(),
-        admission: node.admission(state),
+        admission: tools_replica::admission(node.admission(state), state.replica.get()),
         logins,
         methods: METHODS,
         message_bytes_max: settings.limits.message_bytes_max,
@@ -140,6 +140,9 @@ impl ServerView for Server {
         }
         if let Some(why) = self.node.awaited_callers().filter(|_| !serializable) {
             return Err(why);
+        }
+        if !serializable && let Some(replica) = self.state.replica.get() {
+            self.runtime.block_on(replica.barrier()).map_err(|refusal| refusal.message().to_owned())?;
         }
         let read = || {
             if !serializable {

@@ -64,6 +64,12 @@ pub enum Entry {
     BackupLineDraft,
     /// A hash of the `ETCD_ROOT_PASSWORD` of the last start that had one.
     RootPassword,
+    /// The source of a replica, its holes, and why it has stopped.
+    Replica,
+    /// A snapshot of that source, until a start has applied it.
+    SourceSnapshot,
+    /// Such a snapshot while it is fetched or read.
+    SourceSnapshotDraft,
     /// Held while a keyspace is open or read. Names the process that opened it last, or filled it.
     Lock,
     /// etcd's folder, ours, or the guard: an empty file that keeps etcd from starting here.
@@ -122,7 +128,7 @@ pub(super) struct Row {
 
 /// Entries move in this order. A replacement must move the WAL first and the identity last.
 #[rustfmt::skip]
-static TABLE: [Row; 39] = {
+static TABLE: [Row; 42] = {
     use Effect::{Allows, Blocks};
     use Fate::{Moves, Stays};
 
@@ -159,6 +165,10 @@ static TABLE: [Row; 39] = {
         row(Entry::BackupLine,      "backup-line",     Moves, Stays, Moves, Blocks),
         row(Entry::BackupLineDraft, "backup-line.new", Moves, Stays, Moves, Blocks),
         row(Entry::RootPassword,    "root-password",   Moves, Stays, Moves, Blocks),
+        row(Entry::Replica,         "replica",         Moves, Stays, Moves, Blocks),
+        row(Entry::SourceSnapshot,  "source.db",       Moves, Stays, Moves, Blocks),
+        // A first copy that was cut off may have left it.
+        row(Entry::SourceSnapshotDraft, "source.new",  Moves, Stays, Moves, Allows),
         row(Entry::Lock,            "lock",            Moves, Stays, Moves, Allows),
         row(Entry::EtcdMember,      "member",          Stays, Stays, Stays, Allows),
         row(Entry::SnapGuard,       "snap",            Stays, Stays, Stays, Allows),

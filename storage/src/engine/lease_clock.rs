@@ -67,6 +67,8 @@ struct LeaseClockInner {
     ended: bool,
     /// The log is shared: no renewal is logged, and only the leader knows the deadlines.
     shared: bool,
+    /// The leases are those of a replica's source, which alone renews and expires them.
+    is_replica: bool,
     /// Every renewal is logged after all, for the sake of checkpoints.
     logs_renewals: bool,
     checkpoints: Checkpoints,
@@ -110,6 +112,11 @@ impl LeaseClock {
     /// Switches to the rules of a shared log.
     pub(crate) fn share(&self) {
         self.lock().shared = true;
+    }
+
+    /// Lets no lease become due.
+    pub(crate) fn leave_to_source(&self) {
+        self.lock().is_replica = true;
     }
 
     pub(crate) fn has_leases(&self) -> bool {
@@ -172,7 +179,7 @@ impl LeaseClock {
     pub(crate) fn keep_alive(&self, id: LeaseId, now: Duration) -> KeepAlive {
         let now = self.pauses.running(now);
         let mut inner = self.lock();
-        if inner.ended {
+        if inner.ended || inner.is_replica {
             return KeepAlive::Ended;
         }
         let Some(timer) = inner.leases.get_mut(&id) else { return KeepAlive::Unknown };
@@ -281,6 +288,9 @@ impl LeaseClock {
     /// When the next lease runs out.
     pub(crate) fn next_deadline(&self) -> Option<Duration> {
         let inner = self.lock();
+        if inner.is_replica {
+            return None;
+        }
         let next = inner.by_deadline.first().into_iter().chain(inner.set_aside.first()).min();
         next.map(|(at, _)| self.pauses.monotonic(*at))
     }
@@ -300,7 +310,8 @@ impl LeaseClock {
         let now = self.pauses.running(now);
         let inner = self.lock();
         let lease = |(id, timer): (&LeaseId, &Timer)| {
-            let left_ms = ms(if inner.shared { seconds(timer.ttl) } else { timer.deadline.saturating_sub(now) });
+            let is_timed_elsewhere = inner.shared || inner.is_replica;
+            let left_ms = ms(if is_timed_elsewhere { seconds(timer.ttl) } else { timer.deadline.saturating_sub(now) });
             Lease { id: *id, ttl: timer.ttl, left_ms: if timer.is_final { 0 } else { left_ms } }
         };
         let mut leases: Vec<Lease> = inner.leases.iter().map(lease).collect();

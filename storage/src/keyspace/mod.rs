@@ -104,6 +104,8 @@ pub(crate) struct KeyspaceInner {
     found_drops: Mutex<FoundDrops>,
     /// The compacted revision before a member catches up.
     compacted_at_open: Revision,
+    /// The database file has the feature `replica`.
+    is_replica: bool,
 }
 
 /// The threads and the locked directory, which are released when the keyspace ends.

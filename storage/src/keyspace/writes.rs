@@ -80,6 +80,9 @@ impl Keyspace {
         if let Some(error) = shared.over() {
             return Err(self.refusal_after(error));
         }
+        if self.inner.is_replica && !command.suits_replica(shared.published().compacted) {
+            return Err(Error::ReadOnlyReplica);
+        }
         let bytes = command.bytes_within(self.inner.command_bytes_max.load(Ordering::Relaxed))?;
 
         let (reply, receiver) = oneshot::channel();

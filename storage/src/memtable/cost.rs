@@ -72,7 +72,7 @@ pub(crate) fn small_row_bytes(name: usize) -> u64 {
     scattered_bytes(name as u64, SMALL_ROW_BYTES)
 }
 
-fn put_bytes(key: u64, value: u64) -> u64 {
+pub(crate) fn put_bytes(key: u64, value: u64) -> u64 {
     let inline = if value <= INLINE_MAX_BYTES as u64 { value } else { 0 };
     packed_bytes(key + value - inline + CHANGE_ROW_BYTES) + scattered_bytes(key, inline + INDEX_ROW_BYTES)
 }

@@ -97,6 +97,8 @@ pub enum Error {
     },
     /// A CORRUPT alarm is raised: writes are refused.
     CorruptAlarm,
+    /// The directory is a replica of an etcd, which alone takes writes.
+    ReadOnlyReplica,
     /// The queue of commands is full.
     TooManyRequests {
         /// The number of queued commands.
@@ -223,6 +225,7 @@ impl fmt::Display for Error {
             Error::WatchRangeEmpty => write!(f, "the range of a watch is empty"),
             Error::WatchIdTaken(id) => write!(f, "watch id {id} is in use on this stream"),
             Error::WatchStartNegative(start) => write!(f, "a watch cannot start at the negative revision {start}"),
+            Error::ReadOnlyReplica => write!(f, "the store is a read-only replica of an etcd"),
             Error::NoSpace => write!(f, "no space left for more data"),
             Error::NoRoomToShrink { needed, free } => {
                 write!(f, "no room to rewrite the database file: {needed} bytes needed, {free} free")

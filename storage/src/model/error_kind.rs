@@ -58,6 +58,8 @@ pub enum ErrorKind {
     ShrinkFailed,
     /// See [`Error::CorruptAlarm`].
     CorruptAlarm,
+    /// See [`Error::ReadOnlyReplica`].
+    ReadOnlyReplica,
     /// See [`Error::TooManyRequests`].
     TooManyRequests,
     /// See [`Error::Stopped`].
@@ -108,6 +110,7 @@ impl Error {
             Error::WatchIdTaken(_) => ErrorKind::WatchIdTaken,
             Error::WatchStartNegative(_) => ErrorKind::WatchStartNegative,
             Error::NoSpace => ErrorKind::NoSpace,
+            Error::ReadOnlyReplica => ErrorKind::ReadOnlyReplica,
             Error::NoRoomToShrink { .. } => ErrorKind::NoRoomToShrink,
             Error::ShrinkFailed { .. } => ErrorKind::ShrinkFailed,
             Error::CorruptAlarm => ErrorKind::CorruptAlarm,

@@ -8,8 +8,8 @@ use std::path::Path;
 use bytes::Bytes;
 
 use super::memtable_writer::MemtableWriter;
-use crate::db::{Db, Tombstones, Version};
-use crate::dir::Directory;
+use crate::db::{Db, Feature, Features, Tombstones, Version};
+use crate::dir::{Directory, Entry, write_atomic};
 use crate::memtable::MemtableData;
 use crate::memtable::rows::{AlarmRow, Applied, LeaseRow};
 use crate::model::access::Access;
@@ -165,6 +165,14 @@ impl Import {
     /// Sets the users and roles.
     pub fn set_access(&mut self, access: Access) {
         self.memtable.access = (access != Access::default()).then(|| access.into());
+    }
+
+    /// Makes the directory a replica's, which takes no writes but those of its source. It gets the file `replica`.
+    pub(crate) fn make_replica(&mut self, replica_file: &[u8]) -> Result<(), Error> {
+        let path = Entry::Replica.path(self.directory.path());
+        let written = write_atomic(self.environment.fs.as_ref(), &path, replica_file);
+        written.map_err(|error| Error::io(format!("write {}", path.display()), &error))?;
+        self.writer.settled()?.announce(Features::NONE.with(Feature::Replica, true))
     }
 
     /// Makes `finish` fail with `Corrupt` unless exactly this many keys are live.

@@ -22,7 +22,7 @@ use storage::access::{Access, Permission};
 use storage::fs::RealFs;
 use storage::{
     At, Clock, Environment, Error, Key, KeyRange, Keyspace, Options, Put, PutLease, PutValue, RangeRequest, Revision,
-    SnapshotFile, SnapshotStream, SystemClock, SystemEntropy,
+    SnapshotFile, SnapshotStream, SourceChange, SourcePut, SourceRecord, SystemClock, SystemEntropy,
 };
 use tempfile::TempDir;
 
@@ -516,4 +516,36 @@ fn the_marks_of_undos_are_read_from_the_database_file_and_the_wal() {
     let view = keyspace.history();
     let is_undo = view.undo_test().unwrap();
     assert_eq!((1..=7).filter(|revision| is_undo(Revision(*revision))).collect::<Vec<_>>(), [4, 6]);
+}
+
+/// The first copy has `a` and `gone`. The WAL alone has the rest: a hole from 4 to 6, in which `gone` was deleted and `a`
+/// put twice; the users `root` and `ann`; and at 7, `held` with a lease of 600 seconds.
+#[test]
+fn a_replica_opens_with_all_kinds_of_its_records_and_takes_only_the_next_revision_of_its_source() {
+    let scratch = TempDir::new().unwrap();
+    let dir = scratch.path().join("data");
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/file7_replica"), &dir);
+    let keyspace = open(&dir);
+    keyspace.verify().unwrap();
+
+    let triple = |key| keyspace.get(key).unwrap().map(|kv| (kv.create_revision, kv.mod_revision, kv.version));
+    assert_eq!(["a", "gone", "held"].map(triple), [Some((2, 6, 3)), None, Some((7, 7, 1))]);
+    assert_eq!(Vec::from_iter(keyspace.server().lease_ttls().into_values()), [600]);
+    assert_eq!(Vec::from_iter(keyspace.server().access().users().map(|(name, _)| name.to_owned())), ["ann", "root"]);
+    assert_eq!(keyspace.put(Put::new("a", "own").unwrap()).wait().unwrap_err(), Error::ReadOnlyReplica);
+
+    let replicate = |revision, puts: &[Option<(i64, i64)>]| {
+        let put = |(create, version)| SourcePut { create, version, lease: 0, value: "new".into() };
+        let changes =
+            puts.iter().zip(0..).map(|(triple, sub)| SourceChange { key: "a".into(), sub, put: triple.map(put) });
+        keyspace.server().replicate(SourceRecord::Revision(revision, changes.collect())).wait().unwrap()
+    };
+    assert!(!replicate(9, &[Some((2, 4))]), "a gap");
+    assert!(!replicate(7, &[Some((2, 4))]), "a repetition");
+    for wrong in [&[Some((2, 5))][..], &[Some((8, 1))], &[Some((2, 4)), Some((2, 4))], &[None, None]] {
+        assert!(!replicate(8, wrong), "{wrong:?}");
+    }
+    assert_eq!((keyspace.revision(), triple("a")), (Revision(7), Some((2, 6, 3))));
+    assert!(replicate(8, &[Some((2, 4)), None, Some((8, 1)), Some((8, 2))]));
+    assert_eq!(triple("a"), Some((8, 8, 2)));
 }

@@ -23,7 +23,7 @@ mod undo;
 
 pub use client::splice::Splice;
 pub use client::top::top_json;
-pub use client::{ApiClient, ClientError, one_key, when};
+pub use client::{ApiClient, ClientError, dial, one_key, when};
 pub use history::batch_entry::BatchEntry;
 pub use history::batches::ChangeBatch;
 pub use history::change_list::ChangeList;

@@ -25,7 +25,9 @@ pub(super) async fn health(
     let backup = server.state.backup.status();
     let full_store = server.state.metrics.space.full_store().map(|full| full.advice(ui_user.reads_all()));
     let corruption = keyspace.corruption();
+    let replica = server.state.replica_status();
     let facts = HealthFacts {
+        replica: replica.as_ref(),
         backup: backup.as_ref(),
         is_backup_dropped: server.state.backup.read(|state| state.is_stopped),
         members: &members,
@@ -37,7 +39,9 @@ pub(super) async fn health(
         tls_problems: &server.state.metrics.certificates.problems(),
         now_seconds: keyspace.server().wall_ms() / 1000,
     };
-    let why_read_only = if !server.settings.may_write {
+    let why_read_only = if replica.is_some() {
+        Some("This page undoes nothing, because the server is a replica. In a terminal, sternpost undo writes to etcd.")
+    } else if !server.settings.may_write {
         Some("This page undoes nothing, because the server runs without --ui-write. Use sternpost undo in a terminal.")
     } else if !ui_user.may_write {
         Some("This page undoes nothing, because your roles may write no key.")
@@ -51,12 +55,17 @@ pub(super) async fn health(
         "backup": backup.as_ref().map(backup_reach), "time": keyspace.server().wall_ms(),
         "user": ui_user.json(), "registry": clusters.registry().prefix(),
         "clusters": clusters.all.iter().map(KubeRegistry::prefix).collect::<Value>(),
+        "replica": replica.as_ref().map(|replica| json!({"summary": replica.summary, "holes": holes(replica)})),
         "mayWrite": why_read_only.is_none(), "whyReadOnly": why_read_only,
     })
 }
 
 fn problem(problem: &HealthProblem) -> Value {
     json!({"grave": problem.grave, "headline": problem.headline, "advice": problem.advice})
+}
+
+fn holes(replica: &pb::Replica) -> Value {
+    replica.holes.iter().map(|hole| format!("{} to {}", hole.first, hole.last)).collect()
 }
 
 fn backup_reach(backup: &BackupStatus) -> Value {

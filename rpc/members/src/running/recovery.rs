@@ -25,8 +25,8 @@ pub(super) async fn finish_recovery(keyspace: &Keyspace) -> Result<(), StartErro
 pub(super) async fn finish_single_recovery(node: &SingleNode) -> Result<(), StartError> {
     let keyspace = &node.keyspace;
     match &node.dir {
-        // A read-only store assigns no revisions, and a raise would compact the ones that it has.
-        _ if keyspace.server().is_read_only() => Ok(()),
+        // A read-only store or a replica assigns no revisions, and its data must stay readable.
+        _ if !assigns_revisions(keyspace) => Ok(()),
         Some(dir) if is_force_begun(dir)? => {
             report(blocking(keyspace, |keyspace| keyspace.server().force_raise()).await?.await?);
             // A full disk must not stop the start.
@@ -43,7 +43,7 @@ impl Node {
     /// Raises the revision above a state that clients may have seen, and that this store lacks.
     pub async fn raise_above(&self, seen: RecoveredState) -> Result<(), StartError> {
         let keyspace = self.keyspace();
-        while keyspace.revision() <= seen.revision && !keyspace.server().is_read_only() {
+        while keyspace.revision() <= seen.revision && assigns_revisions(keyspace) {
             match blocking(keyspace, move |keyspace| keyspace.server().raise_above(seen)).await?.await {
                 Ok(revision) => report(revision),
                 Err(Error::OutcomeUnknown) => keyspace.replica().caught_up().await?,
@@ -58,6 +58,10 @@ impl Node {
         let Node::Single(single) = self else { return Ok(()) };
         single.dir.as_deref().map_or(Ok(()), begin_force)
     }
+}
+
+fn assigns_revisions(keyspace: &Keyspace) -> bool {
+    !keyspace.server().is_read_only() && !keyspace.server().is_replica()
 }
 
 async fn blocking<T: Send + 'static>(

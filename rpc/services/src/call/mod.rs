@@ -74,6 +74,8 @@ pub(crate) struct Duties {
     /// The size to compare with `--max-request-bytes`.
     request_bytes: Option<usize>,
     needs_barrier: bool,
+    /// A replica answers although it has not reached its source, unless the client asks for a leader.
+    outlasts_source: bool,
     timed: Option<Timed>,
 }
 
@@ -92,9 +94,14 @@ impl Duties {
         Duties { needs_barrier: true, ..Duties::none() }
     }
 
+    /// A linearizable read of kept history or of users. A replica must answer those when its etcd is lost.
+    pub(crate) fn read_for_recovery() -> Duties {
+        Duties { outlasts_source: true, ..Duties::linearizable_read() }
+    }
+
     /// A call with neither a size limit nor a barrier, such as a serializable read or a change of members.
     pub(crate) fn none() -> Duties {
-        Duties { request_bytes: None, needs_barrier: false, timed: None }
+        Duties { request_bytes: None, needs_barrier: false, outlasts_source: false, timed: None }
     }
 
     /// Records the duration of the call's read or write in etcd's histogram of requests.
@@ -123,6 +130,7 @@ impl Context {
         let caller = caller(&request);
         let notes = AuditRecorder::of(&request);
         let has_caught_up = MemberAdmission::has_caught_up(request.extensions());
+        let may_be_stale = self.replica().is_some() && !MemberAdmission::needs_leader(request.metadata().as_ref());
         let (request, duties) = R::convert(request, &self.config)?;
         notes.add(|facts| R::audit(&request, facts));
 
@@ -131,8 +139,12 @@ impl Context {
                 .inspect_err(|_| log_too_large(bytes))
                 .map_err(|error| status::of(&error))?;
         }
-        if duties.needs_barrier && !has_caught_up {
-            self.barrier().await?;
+        if duties.needs_barrier
+            && !has_caught_up
+            && let Err(refusal) = self.barrier().await
+            && !(duties.outlasts_source && may_be_stale)
+        {
+            return Err(refusal);
         }
 
         Ok((Call { context: Arc::clone(self), caller, notes, timed: duties.timed }, request))

@@ -134,6 +134,10 @@ impl Call {
     /// If the data directory is gone, the status says so. A bare `server stopped` would invite a restart, and the
     /// server's open files may be the last copy of the data.
     pub(crate) fn write_failure(&self, error: &Error) -> Status {
+        if let (Error::ReadOnlyReplica, Some(replica)) = (error, self.context.replica()) {
+            return status::read_only_replica(&replica.status().urls);
+        }
+
         let failure = self.context.errors().report(error);
         match self.context.keyspace.server().kind_of_directory_loss() {
             Some(DirectoryLoss::Back) | None => failure,

@@ -46,13 +46,27 @@ impl History for HistoryService {
         }
 
         let now_ms = self.0.keyspace.server().wall_ms();
+        let pb::ResolveRequest { when, at_least_floor, .. } = request;
         // A caller that asks for no gaps must not be led below one.
         let view_of = if range.is_some() { uneven_history } else { Keyspace::history };
         let read = self.read_in(view_of, move |view, permit| match undated(view, &request, now_ms)? {
             Some(refusal) => Ok(Err(refusal)),
             None => resolve(view, &request, range.as_ref(), now_ms, permit).map(Ok),
         });
-        read.await?.map(Response::new)
+        let mut resolved = read.await??;
+
+        resolved.replica = self.0.config.state.replica_status();
+        if let (Some(asked), Some(replica)) = (&mut resolved.asked, &resolved.replica)
+            && let Some(hole) = replica.holes.iter().find(|hole| (hole.first..hole.last).contains(&asked.revision))
+        {
+            // No true state lies inside a hole. At such a time the replica was copying, and knew only the state before.
+            match when {
+                Some(When::Revision(_)) if at_least_floor => {}
+                Some(When::Revision(_)) => return Err(status::in_hole(*hole)),
+                _ => asked.revision = hole.first - 1,
+            }
+        }
+        Ok(Response::new(resolved))
     }
 
     async fn versions(&self, request: Request<pb::VersionsRequest>) -> Answered<ChangeStream> {
@@ -273,6 +287,7 @@ fn resolve(
         bytes,
         bytes_max,
         quiet_floor: Some(moment(view, view.oldest_retained_if_quiet())?),
+        replica: None,
     })
 }
 

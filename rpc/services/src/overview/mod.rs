@@ -1,6 +1,7 @@
 //! The call `Overview`: members, space, backup and certificates of one moment, for `sternpost status`.
 
 pub mod problems;
+mod replica_problems;
 
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -41,7 +42,9 @@ impl Overview {
         let certificates = config.state.metrics.certificates.all();
         let full_store = config.state.metrics.space.full_store().map(|full| full.advice(may_see_keys));
         let corruption = keyspace.corruption();
+        let replica = config.state.replica_status();
         let facts = HealthFacts {
+            replica: replica.as_ref(),
             members: &members,
             alarms: &status.alarms,
             backup: backup.as_ref(),
@@ -75,6 +78,7 @@ impl Overview {
             set_aside_folders: folders.iter().map(folder).collect(),
             backup: backup.as_ref().map(backup_reach),
             certificates: certificates.iter().map(certificate).collect(),
+            replica,
         }
     }
 

@@ -24,11 +24,11 @@ pub struct HealthProblem {
 }
 
 impl HealthProblem {
-    fn grave(headline: impl Into<String>, advice: impl Into<String>) -> HealthProblem {
+    pub(super) fn grave(headline: impl Into<String>, advice: impl Into<String>) -> HealthProblem {
         HealthProblem { grave: true, ..HealthProblem::mild(headline, advice) }
     }
 
-    fn mild(headline: impl Into<String>, advice: impl Into<String>) -> HealthProblem {
+    pub(super) fn mild(headline: impl Into<String>, advice: impl Into<String>) -> HealthProblem {
         HealthProblem { grave: false, headline: headline.into(), advice: advice.into() }
     }
 }
@@ -52,6 +52,8 @@ pub struct HealthFacts<'a> {
     /// What is wrong with this member's TLS files, apart from an expiry.
     pub tls_problems: &'a [String],
     pub now_seconds: u64,
+    /// `None` unless the server is a replica.
+    pub replica: Option<&'a rpc_wire::pb::sternpost::v1::Replica>,
 }
 
 pub fn condition(member: &Attendee) -> Option<&MemberCondition> {
@@ -86,6 +88,7 @@ impl HealthFacts<'_> {
         let mut problems = Vec::from_iter(self.of_leadership());
         problems.extend(self.alarms.iter().map(|alarm| self.of_alarm(alarm)));
         problems.extend(self.members.iter().filter_map(|member| self.of_member(member)));
+        problems.extend(self.replica.into_iter().flat_map(super::replica_problems::of));
         problems.extend(self.of_backup_flags());
         problems.extend(self.of_backup());
         problems.extend(self.of_space());
@@ -303,6 +306,7 @@ mod tests {
 
     fn facts(members: &[Attendee]) -> HealthFacts<'_> {
         HealthFacts {
+            replica: None,
             members,
             alarms: &[],
             backup: None,

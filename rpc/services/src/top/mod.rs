@@ -99,6 +99,10 @@ impl Activity for ActivityService {
     async fn overview(&self, request: Request<pb::OverviewRequest>) -> Answered<pb::OverviewResponse> {
         let (call, request) = self.context.begin(request).await?;
         let may_see_keys = !Viewer::of(&self.context, call.caller())?.is_limited();
+        if request.compares_hashes {
+            call.check_root()?;
+            self.context.replica().ok_or_else(status::no_replica)?.compare_hashes().await?;
+        }
         Ok(Response::new(self.overview.answer(&request, may_see_keys).await))
     }
 }

@@ -19,6 +19,7 @@ mod keyspace;
 mod maintenance;
 mod peers;
 mod process;
+mod replica;
 mod space;
 mod state_log;
 mod sternpost;
@@ -112,6 +113,7 @@ impl Metrics {
         retention: &Progress,
         memory: &Memory,
         backup: &SharedBackupState,
+        replica: Option<&rpc_wire::pb::sternpost::v1::Replica>,
     ) -> String {
         let status = keyspace.status();
         let stats = keyspace.server().metrics();
@@ -147,6 +149,7 @@ impl Metrics {
             LOG_LINES_LOST.load(Ordering::Relaxed),
         ));
         families.extend(backup::families(backup));
+        families.extend(replica.into_iter().flat_map(replica::families));
         self.render(families)
     }
 

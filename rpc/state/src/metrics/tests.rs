@@ -45,7 +45,7 @@ fn the_page_has_the_numbers_of_what_was_done() {
     let keyspace = keyspace(&dir);
     let metrics = Metrics::new(CallTiming::STANDARD);
     let before =
-        metrics.page(&keyspace, 1000, &Progress::default(), &Memory::of(1 << 30), &SharedBackupState::default());
+        metrics.page(&keyspace, 1000, &Progress::default(), &Memory::of(1 << 30), &SharedBackupState::default(), None);
     check(
         &before,
         &[
@@ -67,7 +67,7 @@ fn the_page_has_the_numbers_of_what_was_done() {
     let mut progress = Progress::default();
     progress.propose(Revision(3), Duration::ZERO);
     progress.accept(Duration::from_millis(250));
-    let page = metrics.page(&keyspace, -1, &progress, &Memory::of(1 << 30), &SharedBackupState::default());
+    let page = metrics.page(&keyspace, -1, &progress, &Memory::of(1 << 30), &SharedBackupState::default(), None);
     check(
         &page,
         &[
@@ -109,7 +109,8 @@ fn the_page_is_well_formed() {
     let metrics = Metrics::new(CallTiming::STANDARD);
     metrics.checks.health(true);
     metrics.checks.check("livez", "serializable_read", false);
-    let page = metrics.page(&keyspace, 1000, &Progress::default(), &Memory::of(1 << 30), &SharedBackupState::default());
+    let page =
+        metrics.page(&keyspace, 1000, &Progress::default(), &Memory::of(1 << 30), &SharedBackupState::default(), None);
     let (mut families, mut samples) = (Vec::new(), BTreeSet::new());
     for line in page.lines() {
         if let Some(help) = line.strip_prefix("# HELP ") {

@@ -12,7 +12,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 use crate::advice;
-use crate::pb::sternpost::v1::Moment;
+use crate::pb::sternpost::v1::{Hole, Moment};
 
 pub use recognition::*;
 
@@ -60,6 +60,7 @@ fn parts(error: &Error) -> (Code, &'static str) {
         Error::NoSpace => (Code::ResourceExhausted, NO_SPACE),
         Error::NoRoomToShrink { .. } => (Code::ResourceExhausted, "sternpost: no room to rewrite the database file"),
         Error::ShrinkFailed { .. } => (Code::Internal, "sternpost: the database file was not rewritten"),
+        Error::ReadOnlyReplica => (Code::FailedPrecondition, "sternpost: this is a read-only replica"),
         Error::CorruptAlarm => (Code::DataLoss, CORRUPT),
         // etcd sends this one without a code of its own; clients know the text.
         Error::TooManyRequests { .. } => (Code::Unknown, "etcdserver: too many requests"),
@@ -170,6 +171,38 @@ pub fn undated(first: i64, last: i64) -> Status {
         "the server's clock was wrong around that time, which lies between the revisions {first} and {last}; \
          give a revision in place of the time"
     ))
+}
+
+/// A revision that a replica has missed.
+pub fn in_hole(Hole { first, last }: Hole) -> Status {
+    Status::failed_precondition(format!(
+        "the replica missed the revisions {first} to {last}, which etcd had compacted; give {} or {last}",
+        first - 1
+    ))
+}
+
+/// A write at a replica of the etcd at these URLs.
+pub fn read_only_replica(urls: &[String]) -> Status {
+    let urls = urls.join(",");
+    Status::failed_precondition(format!("sternpost: this is a read-only replica; send writes to its etcd at {urls}"))
+}
+
+/// A call that needs a replica's source, which cannot be asked.
+pub fn without_source(why: impl Display) -> Status {
+    Status::unavailable(format!("sternpost: the replica cannot confirm its data with etcd: {why}"))
+}
+
+/// Any call at a replica that has no users yet, although its source has.
+pub fn replica_lacks_users() -> Status {
+    Status::failed_precondition(
+        "sternpost: etcd now needs a login, so this replica is closed until it has etcd's users; `sternpost status` \
+         shows what it waits for",
+    )
+}
+
+/// A request to compare hashes at a server that has no source.
+pub fn no_replica() -> Status {
+    Status::failed_precondition("sternpost: only a server with --replica-of has an etcd to compare hashes with")
 }
 
 /// Why a write was refused, and the next step. It is no part of the message, which clients compare with etcd's.

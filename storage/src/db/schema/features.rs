@@ -60,6 +60,8 @@ pub(crate) enum Feature {
     VersionRule,
     /// Commands in the WAL that are marked as an undo's. A release without them would take them for corruption.
     UndoMarks,
+    /// The store follows an etcd. A release without it would take writes, and expire the source's leases.
+    Replica,
     /// Stands for any feature without a format number.
     #[cfg(test)]
     Trial,
@@ -76,6 +78,7 @@ impl Feature {
         Feature::PendingRaise,
         Feature::VersionRule,
         Feature::UndoMarks,
+        Feature::Replica,
         #[cfg(test)]
         Feature::Trial,
     ];
@@ -92,6 +95,7 @@ impl Feature {
             Feature::PendingRaise => "pending-raise",
             Feature::VersionRule => "version-rule",
             Feature::UndoMarks => "undo-marks",
+            Feature::Replica => "replica",
             #[cfg(test)]
             Feature::Trial => "trial",
         }
@@ -108,7 +112,8 @@ impl Feature {
             | Feature::KeptIndex
             | Feature::PendingRaise
             | Feature::VersionRule
-            | Feature::UndoMarks => NAMED_FORMAT,
+            | Feature::UndoMarks
+            | Feature::Replica => NAMED_FORMAT,
             #[cfg(test)]
             Feature::Trial => NAMED_FORMAT,
         }

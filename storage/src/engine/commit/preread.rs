@@ -97,6 +97,7 @@ impl RowReader<'_> {
             Command::Txn(txn, Some(branches)) => self.decided(txn, &mut branches.taken()),
             Command::Txn(txn, None) => self.undecided(txn),
             Command::LeaseRevoke(lease) => self.lease(*lease),
+            Command::Replicate(record) => record.changes().iter().try_for_each(|change| self.key(&change.key)),
             _ => Ok(()),
         }
     }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, OnceLock};
 
+use crate::db::Feature;
 use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
 use crate::keyspace::library::key_turns::KeyTurns;
 use crate::keyspace::lifecycle::open::{self, Opened};
@@ -53,6 +54,7 @@ impl Keyspace {
             (Arc::clone(&shared.clock), Arc::clone(&timers))
         };
         let compacted_at_open = shared.published().compacted;
+        let is_replica = shared.published().sources.db.has_feature(Feature::Replica);
         let inner = Arc::new(KeyspaceInner {
             turns: KeyTurns::new(turn_timers),
             timers,
@@ -71,6 +73,7 @@ impl Keyspace {
             unswept_keys: Mutex::default(),
             found_drops: Mutex::default(),
             compacted_at_open,
+            is_replica,
         });
 
         // The clock may outlive the keyspace, and must not keep its files open.

@@ -257,6 +257,9 @@ pub(crate) fn start(
     space::measure(&shared)
         .map_err(|error| Error::io(format!("looking for room beside {}", shared.volume.path.display()), &error))?;
     shared.lease_clock.start(&state.leases, state.applied.time_ms, environment.clock.monotonic());
+    if shared.published().sources.db.has_feature(db::Feature::Replica) {
+        shared.lease_clock.leave_to_source();
+    }
     let hub = Arc::new(Hub::new(state.applied.revision, options.watch_queue_bytes));
     let writer = new_writer(&state, directory.identity, environment);
     let planner = Planner::new(wal.id(), writer, shared.queue.limits, bounds.batch_bytes, shared.clock.monotonic());

@@ -7,6 +7,7 @@
 //! | `member.rs`, `member_checks.rs` | a keyspace on Raft's log; pinning its value files before Raft trims them |
 //! | `change_hold.rs` | a pin that keeps changes from the sweep until a backup has read them |
 //! | `features.rs`, `compaction_prelude.rs` | what keeps an earlier release from misreading a command |
+//! | `replica.rs` | the writes of a replica, which come from an etcd |
 //! | `key_sizes.rs` | the sizes for `top`, from a walk of the index in steps that the caller paces |
 
 mod answer_size;
@@ -19,5 +20,6 @@ pub(crate) mod long_listing;
 pub(crate) mod member;
 pub(crate) mod member_checks;
 pub(crate) mod on_behalf;
+mod replica;
 mod server_handle;
 pub(crate) mod space_use;

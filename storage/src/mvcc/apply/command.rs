@@ -26,6 +26,7 @@ use crate::model::error::Error;
 use crate::model::request::{AlarmKind, DeleteRange, KeyRange, Op, Put, PutValue, Txn};
 use crate::model::types::{LeaseId, MemberId, Position};
 use crate::mvcc::apply::branches::Branches;
+use crate::mvcc::apply::replica::SourceRecord;
 use crate::mvcc::apply::time::TimeCorrection;
 use crate::mvcc::apply::value_span::{TxnOperation, ValueSpan};
 use crate::wal::frame::{LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
@@ -77,6 +78,8 @@ pub(crate) enum Command {
     OnBehalf(Caller, Box<Command>),
     /// A command whose revision is remembered as an undo's. The record contains the command's kind and the command.
     Undo(Box<Command>),
+    /// What a replica has read from its source.
+    Replicate(Box<SourceRecord>),
 }
 
 /// The numbers of the record kinds in the WAL. A number is never reused for another kind.
@@ -98,6 +101,7 @@ mod kind {
     pub(super) const RAISE: u8 = 15;
     pub(super) const BUMP: u8 = 16;
     pub(super) const UNDO: u8 = 17;
+    pub(super) const REPLICATE: u8 = 18;
 }
 
 // What tells the commands of the kind `LEASE_EXPIRE` apart. The table at the top of this file explains them.
@@ -153,6 +157,7 @@ impl Command {
             Command::ChangeAccess(_) => kind::CHANGE_ACCESS,
             Command::OnBehalf(..) => kind::ON_BEHALF,
             Command::Undo(_) => kind::UNDO,
+            Command::Replicate(_) => kind::REPLICATE,
         }
     }
 
@@ -205,6 +210,7 @@ impl Command {
             Command::SetAlarm(member, alarm, raised) => encode(&(member, alarm, raised), out),
             Command::OutOfSpace(member, raised) => encode(&(member, raised), out),
             Command::ChangeAccess(change) => encode(change, out),
+            Command::Replicate(record) => encode(record, out),
             Command::OnBehalf(caller, action) => {
                 encode(&(caller, action.kind()), out);
                 action.write_reporting(out, values);
@@ -238,6 +244,7 @@ impl Command {
                 from_bytes(kind, payload).map(|(member, raised)| Command::OutOfSpace(member, raised))?
             }
             kind::CHANGE_ACCESS => Command::ChangeAccess(from_bytes(kind, payload)?),
+            kind::REPLICATE => Command::Replicate(from_bytes(kind, payload)?),
             kind::ON_BEHALF => match from_front(kind, payload)? {
                 ((_, kind::ON_BEHALF | kind::UNDO), _) => {
                     return Err(Error::corrupt("log", "a record has two callers"));
@@ -271,6 +278,7 @@ impl Command {
         match self.action() {
             Command::Put(_) | Command::LeaseGrant(..) => true,
             Command::Txn(txn, _) => txn.puts_anything(),
+            Command::Replicate(record) => record.needs_space(),
             _ => false,
         }
     }
@@ -450,6 +458,7 @@ mod tests {
             Command::Raise { compacted: -1, to: 1 << 40 },
             Command::Bump(1 << 40),
             Command::Undo(Box::new(Command::OnBehalf(Caller::Named("ann".into()), Box::new(txn(Vec::new()))))),
+            Command::Replicate(Box::new(SourceRecord::Leases(vec![(LeaseId(7), 60)], Vec::new()))),
         ] {
             let mut written = Vec::new();
             command.write(&mut written, usize::MAX);
@@ -457,7 +466,7 @@ mod tests {
             assert_eq!(Command::decode(command.kind(), &written.into()).unwrap(), command);
             kinds.push(command.kind());
         }
-        assert_eq!(kinds, (1..=17).collect::<Vec<u8>>());
+        assert_eq!(kinds, (1..=18).collect::<Vec<u8>>());
     }
 
     #[test]

@@ -18,6 +18,7 @@
 //! | `txn.rs` | transactions and their conditions |
 //! | `deferred_reads.rs` | the reads that a caller performs after its write |
 //! | `lease.rs`, `permissions.rs` | leases; RBAC |
+//! | `replica.rs` | the revisions, leases and users that a replica takes from an etcd |
 //! | `time.rs` | the times of revisions, and their correction after the clock was set back |
 //!
 //! The WAL of a cluster is Raft's log, the *shared log*. There, apply skips a frame that arrives twice or out of order.
@@ -55,6 +56,7 @@ pub(crate) mod overlap;
 pub(crate) mod permissions;
 pub(crate) mod raise;
 pub(crate) mod recovery;
+pub(crate) mod replica;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 mod tests;
@@ -251,6 +253,7 @@ impl State {
                 outcome
             }
             Command::ChangeAccess(change) => Ok(self.change_access(sources, change)),
+            Command::Replicate(record) => self.replicate(sources, record, lease_events),
             Command::Put(put) => self.put(sources, put, reads),
             Command::DeleteRange(delete) => self.delete_range(sources, delete, reads),
             Command::Txn(txn, decided) => {

@@ -135,7 +135,7 @@ impl<'a> RequestWriter<'a> {
     }
 
     /// Adds a change to the active memtable, and counts the version that it replaces or deletes.
-    fn push(&self, change: Change, previous: Option<&FoundVersion>) {
+    pub(super) fn push(&self, change: Change, previous: Option<&FoundVersion>) {
         let mut active = self.sources.active.write();
         if let Some(previous) = previous {
             let first = active.changes.first().map_or(RevisionPair::MAX, |first| first.at);
@@ -205,7 +205,7 @@ impl<'a> RequestWriter<'a> {
 
     /// Moves a key from the key set of its old lease to that of its new lease. 0 means no lease. A lease that ends
     /// deletes the keys of its set.
-    fn reattach(&self, key: &Bytes, old: i64, new: i64) {
+    pub(super) fn reattach(&self, key: &Bytes, old: i64, new: i64) {
         if old == new {
             return;
         }

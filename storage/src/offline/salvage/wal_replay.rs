@@ -188,6 +188,8 @@ impl FrameReplay<'_> {
         match command.action() {
             Command::Put(put) => puts.push(put),
             Command::Txn(txn, Some(branches)) => executed_puts(txn, &mut branches.taken(), &mut puts)?,
+            // The source has sent each version whole.
+            Command::Replicate(_) => return Ok(()),
             _ => {}
         }
         assert_eq!(puts.len(), versions.len(), "each executed put adds one version");

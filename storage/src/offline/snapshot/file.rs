@@ -261,6 +261,22 @@ impl SnapshotFile {
         import.finish(revision, &self.contents.leases)
     }
 
+    /// Like `restore` without a bump, for the first copy of a replica. The alarms are the source's own, and are left out.
+    pub fn restore_as_replica(
+        mut self,
+        dir: &Path,
+        replica_file: &[u8],
+        options: &Options,
+        environment: &Environment,
+    ) -> Result<(), Error> {
+        self.take_alarms();
+        let mut import = Import::begin(dir, self.info().compacted, options, environment)?;
+        import.make_replica(replica_file)?;
+        let filled = self.fill(&mut import, |_| {});
+        self.await_hash().and(filled)?;
+        import.finish(self.info().revision, &self.contents.leases).map(drop)
+    }
+
     fn await_hash(&self) -> Result<(), Error> {
         let Some((hash, path)) = &self.pending_hash else { return Ok(()) };
         hash.wait().map(drop).map_err(|error| placed(error, path))

@@ -13,12 +13,11 @@ use rpc_wire::status::{self, Denial};
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::Channel;
+use tools_history_client::dial::{AWAIT_START, Target, innermost};
 use tools_history_client::{ApiClient, ClientError};
 use tower::{BoxError, ServiceExt, service_fn};
 
 use super::advice::with_flags;
-use super::dial::{Target, innermost};
-use super::starting_member::AWAIT_START;
 use super::{Connection, timeouts};
 use crate::error::CommandError;
 
@@ -235,8 +234,8 @@ mod tests {
     use tokio::net::TcpListener;
     use tokio::sync::Notify;
 
-    use super::super::dial::Trust;
     use super::*;
+    use tools_history_client::dial::{DialFlags, Trust};
 
     #[derive(Clone, Copy, Debug)]
     struct MockMember {
@@ -295,7 +294,7 @@ mod tests {
             let server = Builder::new(TokioExecutor::new());
             drop(server.serve_connection(TokioIo::new(socket), TowerToHyperService::new(router)).await);
         });
-        Target::new(&address, &Trust { cacert: None, own: None }).expect("an endpoint")
+        Target::new(&address, &Trust { cacert: None, own: None, flags: DialFlags::COMMANDS }).expect("an endpoint")
     }
 
     #[tokio::test]
@@ -386,7 +385,8 @@ mod tests {
     async fn the_next_endpoint_is_probed_while_a_silent_one_is_awaited() {
         let silent = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = silent.local_addr().expect("an address").to_string();
-        let first = Target::new(&address, &Trust { cacert: None, own: None }).expect("an endpoint");
+        let first =
+            Target::new(&address, &Trust { cacert: None, own: None, flags: DialFlags::COMMANDS }).expect("an endpoint");
         let probed = Arc::new(Notify::new());
         let notice = Arc::clone(&probed);
         let second = serve(move |_| {
@@ -464,7 +464,7 @@ mod tests {
 
     #[test]
     fn the_endpoint_that_has_failed_is_tried_last() {
-        let trust = Trust { cacert: None, own: None };
+        let trust = Trust { cacert: None, own: None, flags: DialFlags::COMMANDS };
         for (failed, expected) in [
             (None, ["a", "b", "c"]),
             (Some("http://a:2379"), ["b", "c", "a"]),

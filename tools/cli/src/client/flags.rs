@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 use rpc_wire::pb::etcdserverpb::AuthenticateRequest;
 use tonic::metadata::AsciiMetadataValue;
+use tools_history_client::dial::{DialFlags, Target, Trust};
 
-use super::dial::{Target, Trust};
 use super::password_prompt;
 use super::timeouts::TimeoutFlags;
 use crate::arguments::{WithSources, spelt};
@@ -75,7 +75,7 @@ impl Connection {
             }
             endpoints.push(DEFAULT_ENDPOINT);
         }
-        endpoints.into_iter().map(|endpoint| Target::new(endpoint, &trust)).collect()
+        endpoints.into_iter().map(|endpoint| Ok(Target::new(endpoint, &trust)?)).collect()
     }
 
     /// The same certificates and login, for other endpoints.
@@ -91,7 +91,7 @@ impl Connection {
             (None, Some(_)) => return Err(CommandError::Usage("--key needs --cert or ETCDCTL_CERT".to_owned())),
             (cert, key) => cert.map(PathBuf::from).zip(key.map(PathBuf::from)),
         };
-        Ok(Trust { cacert: given(&self.cacert).map(PathBuf::from), own })
+        Ok(Trust { cacert: given(&self.cacert).map(PathBuf::from), own, flags: DialFlags::COMMANDS })
     }
 
     pub(super) fn token(&self) -> Result<Option<AsciiMetadataValue>, CommandError> {

@@ -1,13 +1,10 @@
 //! The one client of all commands: its calls and their deadline, reconnection, and the check of the cluster's id.
 
 mod advice;
-mod dial;
 mod endpoint;
 mod flags;
-mod handshake_failure;
 mod password_prompt;
 mod resumption;
-mod starting_member;
 pub(crate) mod timeouts;
 
 use std::ops::Deref;
@@ -29,9 +26,9 @@ use tools_history_client::{ApiClient, ClientError, pb};
 use crate::error::{CommandError, note};
 use endpoint::ChosenEndpoint;
 
-pub(crate) use dial::{DialFailure, Target};
 pub(crate) use flags::{Connection, HEADING, LoginFlags};
 pub(crate) use resumption::Resumption;
+pub(crate) use tools_history_client::dial::{DialFailure, Target};
 
 /// By default, a call fails after this long without its reply.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);

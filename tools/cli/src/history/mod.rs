@@ -7,6 +7,7 @@ mod follow;
 pub(super) mod forget;
 pub(super) mod listing;
 mod patch;
+mod replica;
 pub(super) mod show;
 mod snapshot;
 pub(super) mod undo;
@@ -40,8 +41,12 @@ struct HistoryRequest<'a> {
     until: Option<When>,
     /// The other moments that the command reads.
     moments: Vec<When>,
-    /// The command writes keys.
+    /// The command plans an undo.
     is_undo: bool,
+    /// It also writes that plan.
+    writes: bool,
+    /// The URLs of a replica's etcd, if the user names them.
+    write_to: &'a [String],
     /// It sets a moment of a snapshot against the server's present. Other commands read a snapshot without a server.
     needs_present: bool,
     view: ChangeView,
@@ -104,6 +109,8 @@ impl<'a> HistoryRequest<'a> {
             until: None,
             moments: Vec::new(),
             is_undo: false,
+            writes: false,
+            write_to: &[],
             needs_present: false,
             view: ChangeView::PLAIN,
         }
@@ -116,6 +123,9 @@ impl<'a> HistoryRequest<'a> {
                 Some(file) if !self.needs_present => self.open_snapshot(file)?,
                 _ => (Client::connect(&self.server.connection).await?, None),
             };
+            if snapshot_end.is_none() {
+                self.meet_replica(&mut client).await.map_err(|error| client.explain(error))?;
+            }
             let clusters = match &self.server.etcd_prefix {
                 Some(prefix) => vec![KubeRegistry::new(prefix)],
                 None => self.keys.clusters(&client).await.map_err(|error| self.explain(&client, error))?,
@@ -241,7 +251,9 @@ impl<'a> HistoryRequest<'a> {
     /// The typed flags that a suggested command must repeat. Without them it would go to another server, or lack the
     /// old versions of a backup.
     fn repeated_flags(&self) -> String {
-        self.server.connection.repeated() + &spelt(self.backup.into_iter().flat_map(|flags| flags.typed()))
+        let write_to = self.write_to.iter().map(|url| ("write-to", url.as_str()));
+        let backup = self.backup.into_iter().flat_map(|flags| flags.typed());
+        self.server.connection.repeated() + &spelt(write_to.chain(backup))
     }
 }
 

@@ -103,6 +103,9 @@ pub(crate) struct UndoArgs {
     /// Do not ask
     #[arg(short, long)]
     yes: bool,
+    /// At a replica, the URLs of its etcd, which gets the writes [default: the replica's --replica-of]
+    #[arg(long, value_name = "URL,...")]
+    write_to: Vec<String>,
     #[command(flatten)]
     backup: WithSources<PastFlags>,
     #[command(flatten)]
@@ -126,6 +129,8 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), CommandError> {
         until: args.until,
         moments: Vec::from_iter(args.to),
         is_undo: true,
+        writes: !args.dry_run && args.output != Format::Patch,
+        write_to: &args.write_to,
         needs_present: true,
         view: ChangeView { only_deletions, verbose, show_secrets, ..ChangeView::PLAIN },
         ..HistoryRequest::new(KeyChoice { more: &args.more, ..chosen.choice()? }, &args.server, Some(&args.backup))

@@ -36,11 +36,24 @@ pub(super) fn line(report: &StoreReport, client: &Client) -> String {
         },
         "alarms": alarms(status),
         "backup": overview.backup.as_ref().map(backup),
+        "replica": overview.replica.as_ref().map(replica),
         "certificates": space.map(|_| overview.certificates.iter().map(certificate).collect::<Value>()),
         "set_aside": space.map(|_| overview.set_aside_folders.iter().map(folder).collect::<Value>()),
         "members": overview.members.iter().map(member).collect::<Value>(),
     });
     escaped_json(&whole, false)
+}
+
+fn replica(replica: &pb::Replica) -> Value {
+    json!({
+        "cluster": format!("{:x}", replica.cluster_id),
+        "urls": replica.urls,
+        "state": replica.state().as_str_name().to_lowercase(),
+        "lag_ms": replica.lag_ms,
+        "hashes": replica.hashes().as_str_name().to_lowercase(),
+        "compared_ms": replica.compared.map(|compared| compared.time_ms),
+        "holes": replica.holes.iter().map(|hole| json!({"first": hole.first, "last": hole.last})).collect::<Value>(),
+    })
 }
 
 fn member(member: &pb::OverviewMember) -> Value {

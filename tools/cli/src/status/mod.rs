@@ -23,6 +23,9 @@ The exit code is 1 after an ERROR, such as an alarm, and 0 after mere warnings."
 #[derive(Args)]
 #[command(after_help = HELP)]
 pub(super) struct StatusArgs {
+    /// At a replica, first compare HashKV with its etcd; both read all of their data
+    #[arg(long)]
+    compare_hashes: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -36,7 +39,7 @@ struct StoreReport {
 
 pub(super) fn run(args: &StatusArgs) -> Result<(), CommandError> {
     client::run(&args.connection, async |client| {
-        let report = StoreReport::fetch(client).await?;
+        let report = StoreReport::fetch(client, args.compare_hashes).await?;
         if prints_json() {
             print_json_text(json::line(&report, client))?;
         } else {
@@ -64,8 +67,12 @@ fn coloured(mut lines: Vec<String>, verdict: &str) -> Vec<String> {
 }
 
 impl StoreReport {
-    async fn fetch(client: &Client) -> Result<StoreReport, CommandError> {
-        let overview = client.overview(pb::OverviewRequest { asks_members: true, counts_revisions: true }).await?;
+    async fn fetch(client: &Client, compares_hashes: bool) -> Result<StoreReport, CommandError> {
+        let request = pb::OverviewRequest { asks_members: true, counts_revisions: true, compares_hashes };
+        let overview = client.overview(request).await?;
+        if compares_hashes && overview.as_ref().is_none_or(|overview| overview.replica.is_none()) {
+            return Err(status::no_replica().into());
+        }
         let status = client.status().await?;
         let mut overview = match overview {
             Some(overview) => overview,

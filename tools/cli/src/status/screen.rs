@@ -16,6 +16,7 @@ use crate::maintenance::{history_advice, is_notable, needs_compaction};
 pub(super) fn lines(report: &StoreReport, client: &Client) -> Vec<String> {
     let overview = &report.overview;
     let mut lines = vec![format!("{} is {}", client.name(), report.verdict())];
+    lines.extend(overview.replica.as_ref().map(|replica| replica.summary.clone()));
     for problem in &overview.problems {
         let level = if problem.is_grave { "ERROR" } else { "WARNING" };
         lines.push(format!("{level}: {}. {}", problem.headline, problem.advice));
@@ -57,6 +58,11 @@ fn facts(report: &StoreReport) -> Vec<Vec<String>> {
         fact("leader", leader),
         fact("revision", format!("{}{compacted}", header.revision)),
     ];
+    if let Some(replica) = &overview.replica {
+        facts.push(fact("source", replica.urls.join(",")));
+        let hole = |hole: &pb::Hole| fact("hole", format!("missed the revisions {} to {}", hole.first, hole.last));
+        facts.extend(replica.holes.iter().map(hole));
+    }
     facts.extend(space(report));
     facts.push(fact("alarms", if alarms.is_empty() { "none".to_owned() } else { alarms.join(", ") }));
     if overview.space.is_some() {

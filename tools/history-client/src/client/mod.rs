@@ -1,5 +1,6 @@
 //! Calls a server: over a connection, within this process, or joined with a backup. It knows nothing of Kubernetes.
 
+pub mod dial;
 mod local;
 pub(crate) mod splice;
 pub(crate) mod top;
@@ -34,6 +35,7 @@ type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, 
 /// The messages of a stream that the server has accepted.
 type Replies<R> = BoxStream<'static, Result<R, Status>>;
 
+const TXN: &str = "/etcdserverpb.KV/Txn";
 /// The logins that one call may cause. Each change of users or roles ends a signed token, also a new one.
 const LOGINS_MAX: usize = 3;
 /// The reads that are under way at the same time.
@@ -123,6 +125,8 @@ pub struct ApiClient {
     reply_bytes_max: usize,
     /// The last revision that is read from a backup, and so has none of the server's gaps.
     pub(crate) backup_end: Option<i64>,
+    /// The etcd that gets the transactions, if the server is its replica.
+    source: Option<Box<ApiClient>>,
 }
 
 impl ApiClient {
@@ -139,12 +143,18 @@ impl ApiClient {
             renewed: Mutex::new(None),
             reply_bytes_max: usize::MAX,
             backup_end: None,
+            source: None,
         }
     }
 
     /// Later calls fail at a longer message, without receiving it.
     pub fn limit_replies(&mut self, bytes_max: usize) {
         self.reply_bytes_max = bytes_max;
+    }
+
+    /// Sends all later transactions to the source of this replica. Reads then see those writes, or fail.
+    pub fn write_to(&mut self, source: ApiClient) {
+        self.source = Some(Box::new(source));
     }
 
     /// Gets a token, unless the server has no authentication. Later calls log in again when they have to.
@@ -187,14 +197,18 @@ impl ApiClient {
         Q: Message + Clone + 'static,
         R: Message + Default + 'static,
     {
+        let client = match &self.source {
+            Some(source) if path == TXN => source,
+            _ => self,
+        };
         let mut logins = 0;
         loop {
-            let request = self.request(message.clone(), headers.clone());
-            let refusal = match self.send(path, request).and_then(read).await {
+            let request = client.request(message.clone(), headers.clone());
+            let refusal = match client.send(path, request).and_then(read).await {
                 Err(refusal) => refusal,
                 outcome => return outcome,
             };
-            self.log_in_again(refusal, &mut logins).await?;
+            client.log_in_again(refusal, &mut logins).await?;
         }
     }
 
@@ -204,6 +218,10 @@ impl ApiClient {
         let renewed = self.renewed.lock().clone();
         if let Some(token) = renewed.or_else(|| self.token.clone()) {
             request.metadata_mut().insert("token", token);
+        }
+        if self.source.is_some() {
+            // Without this, a replica that has lost its source would answer with what it has.
+            request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
         }
         request
     }
@@ -284,7 +302,7 @@ impl ApiClient {
     pub(crate) async fn undo(&self, txn: TxnRequest, to: i64) -> Result<TxnResponse, Status> {
         let mut headers = MetadataMap::new();
         headers.insert(UNDO_HEADER, to.into());
-        self.send_as_user("/etcdserverpb.KV/Txn", txn, headers, only_reply).await
+        self.send_as_user(TXN, txn, headers, only_reply).await
     }
 
     pub async fn resolve(&self, request: pb::ResolveRequest) -> Result<pb::ResolveResponse, Status> {

@@ -257,7 +257,7 @@ fn old_clients(release: Option<(u64, u64)>) -> Option<Finding> {
         "the clients of etcd {major}.{minor} will meet the API of etcd 3.7: with RBAC, MemberList, Status and lease \
          renewals need a valid login, and the JSON gateway's refusals lack the field `error`. With RBAC, Patroni 4.0 \
          stops, eetcd (in RabbitMQ) cannot connect, and a jetcd client that only renews a lease loses it; upgrade \
-         Patroni, and try the others first, see docs/migrate/from-etcd.md#try-it-first"
+         Patroni, and try the others first, see docs/migrate/from-etcd.md#from-a-snapshot"
     )))
 }
 

@@ -6,7 +6,7 @@ import {$, draw, make} from "./dom.js";
 import {health} from "./header.js";
 import {memberTable, problemList, tolerance} from "./members.js";
 import {Panel} from "./panel.js";
-import {backupReach, historyReach, oldVersions} from "./reach.js";
+import {backupReach, historyReach, holes, oldVersions} from "./reach.js";
 import {link} from "./route.js";
 import {topWriters} from "./top.js";
 import {card, empty, liveCard} from "./widgets.js";
@@ -17,8 +17,8 @@ const ROWS = 8;
 export function drawHealthCards() {
   if (!$("members")) return;
   draw($("problems"), health && problemList(health));
-  draw($("tolerance"), health && tolerance(health));
-  draw($("backup"), health && backupReach());
+  draw($("tolerance"), health && (health.replica?.summary ?? tolerance(health)));
+  draw($("backup"), health && [holes(), backupReach()]);
   draw($("member-table"), health ? memberTable(health) : empty("No answer yet."));
 }
 

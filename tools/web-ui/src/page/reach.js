@@ -18,6 +18,12 @@ async function withTime(ask, floor, now) {
 
 const extent = (from, now) => from.time ? duration(now.time - from.time) : counted(now.revision - from.revision, "revision");
 
+// The revisions that a replica has missed.
+export function holes() {
+  const found = health.replica?.holes ?? [];
+  return found.length > 0 && entry("holes", "in the history", counted(found.length, "hole"), `revisions ${found.join(", ")}`);
+}
+
 export function backupReach() {
   const {backup, time} = health;
   if (!backup) return entry("backup-reach", "backup", "No", ["start with ", make("code", {}, "--backup-to")]);

@@ -22,7 +22,7 @@ macro_rules! history_request {
 
             fn convert(request: Request<Self>, _: &ServiceConfig) -> Result<(Self::Converted, Duties), Status> {
                 let $request = request.into_inner();
-                Ok((($keys?, $request), Duties::linearizable_read()))
+                Ok((($keys?, $request), Duties::read_for_recovery()))
             }
 
             fn audit(_: &Self::Converted, _: &mut CallFacts) {}

@@ -84,7 +84,7 @@ unconverted_requests! {
     // Auth. The handler of a change describes it to the audit log, once its password is hashed.
     pb::AuthStatusRequest | pb::AuthenticateRequest | pb::AuthUserGetRequest | pb::AuthUserListRequest
     | pb::AuthRoleGetRequest | pb::AuthRoleListRequest => |_| {
-        duties: Duties::linearizable_read(),
+        duties: Duties::read_for_recovery(),
         count: no_keys,
         audit: no_details,
     }
@@ -162,7 +162,7 @@ unconverted_requests! {
 
     // Sternpost's own services
     sternpost::LevelRequest | sternpost::UploadNowRequest => |_| {
-        duties: Duties::linearizable_read(),
+        duties: Duties::read_for_recovery(),
         count: no_keys,
         audit: no_details,
     }

@@ -39,6 +39,7 @@ impl Footprint {
             Command::Put(put) => footprint.add_put(put),
             Command::DeleteRange(delete) => footprint.add_range(&delete.range),
             Command::Txn(txn, _) => txn.with_nested().for_each(|txn| footprint.add_txn(txn)),
+            Command::Replicate(_) => footprint.add_range(&KeyRange::all()),
             Command::LeaseGrant(id, _) | Command::LeaseRevoke(id) => footprint.leases_changed.extend([*id]),
             Command::Compact(_) | Command::Forget(..) | Command::Raise { .. } | Command::Bump(_) => {
                 footprint.compacts = true;

@@ -60,6 +60,10 @@ pub(super) fn needed_bytes(store: &impl Store, queued: &Queued) -> u64 {
     let bytes = match command {
         Command::Put(put) => cost::request_bytes(put),
         Command::Txn(txn, _) => cost::ops_bytes(&txn.success).max(cost::ops_bytes(&txn.failure)),
+        Command::Replicate(record) if record.needs_space() => {
+            let puts = record.changes().iter().filter_map(|change| Some((&change.key, &change.put.as_ref()?.value)));
+            puts.map(|(key, value)| cost::put_bytes(key.len() as u64, value.len() as u64)).sum()
+        }
         _ if command.needs_space() => cost::small_row_bytes(0),
         _ => 0,
     };

@@ -6,7 +6,7 @@ use rpc_wire::status;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// The advice for the user of a starting server.
-pub(super) const AWAIT_START: &str = "wait until `sternpost health` passes, or name another member in --endpoints; \
+pub const AWAIT_START: &str = "wait until `sternpost health` passes, or name another member in --endpoints; \
                                       if it lasts, the server's log has the cause";
 /// For a server that refuses HTTP/2 and gives no reason, as at a URL that has no health pages.
 pub(super) const MAY_BE_STARTING: &str = "the server takes no gRPC connection: either the member is starting or \

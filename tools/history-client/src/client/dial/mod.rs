@@ -1,5 +1,8 @@
 //! Opens a connection to one endpoint, in the clear or with TLS.
 
+mod handshake_failure;
+mod starting_member;
+
 use std::future::{pending, poll_fn};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
@@ -26,9 +29,8 @@ use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 use tower::{BoxError, ServiceExt};
 
-use super::handshake_failure;
-use super::starting_member::{self, AWAIT_START, MAY_BE_STARTING};
-use crate::error::CommandError;
+pub use starting_member::AWAIT_START;
+use starting_member::MAY_BE_STARTING;
 
 /// How long a server may take to accept a later connection, and to answer a ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,15 +45,12 @@ const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const DEFAULT_PORT: u16 = 2379;
 const GRPC: &str = "application/grpc";
 const EMPTY_MESSAGE: &[u8] = &[0; 5];
-const NO_GRPC: &str = "the server does not speak gRPC: check that --endpoints names its client port";
-const CLOSED: &str = "the server closed the connection: if it uses TLS, write https:// and give --cacert; \
-                      otherwise see its log";
 const HTTP2: &[u8] = b"h2";
 const HTTP1: &[u8] = b"http/1.1";
 
 /// Why an endpoint has given no answer. Each case is one line, without the endpoint's name.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum DialFailure {
+pub enum DialFailure {
     /// With the member's own words.
     #[error("the member is starting or migrating ({0})")]
     Starting(String),
@@ -74,11 +73,28 @@ impl DialFailure {
 
 /// The TLS settings of a connection.
 #[derive(Clone, Debug)]
-pub(super) struct Trust {
+pub struct Trust {
     /// The CAs, one of which must have issued the server's certificate.
-    pub(super) cacert: Option<PathBuf>,
+    pub cacert: Option<PathBuf>,
     /// Our own certificate and its key, for servers that ask for one.
-    pub(super) own: Option<(PathBuf, PathBuf)>,
+    pub own: Option<(PathBuf, PathBuf)>,
+    pub flags: &'static DialFlags,
+}
+
+/// The flags that a failure advises, without their dashes.
+#[derive(Debug)]
+pub struct DialFlags {
+    pub urls: &'static str,
+    pub cacert: &'static str,
+    pub cacert_variable: &'static str,
+    pub cert: &'static str,
+    pub key: &'static str,
+}
+
+impl DialFlags {
+    /// Those of the commands, which are etcdctl's.
+    pub const COMMANDS: &DialFlags =
+        &DialFlags { urls: "endpoints", cacert: "cacert", cacert_variable: "ETCDCTL_CACERT", cert: "cert", key: "key" };
 }
 
 trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -87,11 +103,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
 
 /// An endpoint, and how to connect to it.
 #[derive(Clone)]
-pub(crate) struct Target {
+pub struct Target {
     /// The endpoint as the user wrote it.
-    pub(crate) typed: String,
+    pub typed: String,
     /// The URL, for messages.
-    pub(crate) name: String,
+    pub name: String,
     /// Always `http://`: the connector encrypts, unknown to the library above it.
     uri: Uri,
     socket: Option<PathBuf>,
@@ -102,17 +118,17 @@ pub(crate) struct Target {
 }
 
 /// The first HTTP response, and the connection on which it arrived.
-pub(crate) struct FirstAnswer {
-    pub(super) channel: Channel,
+pub struct FirstAnswer {
+    pub channel: Channel,
     /// With the trailers: at a TLS port that also serves HTTP, etcd sends its refusal there.
-    pub(crate) headers: HeaderMap,
+    pub headers: HeaderMap,
     /// Empty if the body is too long or incomplete.
-    pub(crate) body: Bytes,
+    pub body: Bytes,
 }
 
 impl FirstAnswer {
     /// False if the member's answer to `Target::probe` says that it has no leader, or is still starting.
-    pub(super) fn has_leader(&self) -> bool {
+    pub fn has_leader(&self) -> bool {
         let lacks_one = |said: Status| status::is_leaderless(&said) || status::is_not_ready(&said);
         !status::failure_in(&self.headers).is_some_and(lacks_one)
     }
@@ -120,7 +136,7 @@ impl FirstAnswer {
 
 impl Target {
     /// Reads an endpoint as etcdctl does: without a scheme, and with `unix:`, a certificate means TLS.
-    pub(super) fn new(endpoint: &str, trust: &Trust) -> Result<Target, CommandError> {
+    pub fn new(endpoint: &str, trust: &Trust) -> Result<Target, String> {
         let has_certificate = trust.cacert.is_some() || trust.own.is_some();
         let name = match endpoint.split_once(':') {
             Some((scheme, rest)) if rest.starts_with("//") || ["unix", "unixs"].contains(&scheme) => {
@@ -136,14 +152,14 @@ impl Target {
             "https" => (true, None),
             "unix" => (has_certificate, Some(PathBuf::from(rest))),
             "unixs" => (true, Some(PathBuf::from(rest))),
-            _ => return Err(format!("{name}: {scheme} is not supported; http, https, unix and unixs are").into()),
+            _ => return Err(format!("{name}: {scheme} is not supported; http, https, unix and unixs are")),
         };
         let authority = if socket.is_some() { host_of_socket(rest) } else { rest };
         let uri: Uri =
             format!("http://{authority}").parse().map_err(|error| format!("{name}: {error}; write HOST:PORT"))?;
         let has_port = uri.authority().is_some_and(|whole| !whole.as_str().ends_with(whole.host()));
         if has_port && uri.port_u16().is_none() {
-            return Err(format!("{name}: the port is not a number up to 65535").into());
+            return Err(format!("{name}: the port is not a number up to 65535"));
         }
         let name = match uri.host() {
             Some(host) if !has_port && socket.is_none() => format!("{scheme}://{host}:{DEFAULT_PORT}"),
@@ -162,18 +178,18 @@ impl Target {
     }
 
     /// Makes the target retry a refused connection, and a starting member, until `timeout` has passed.
-    pub(super) fn wait_for_start(&mut self, timeout: Duration) {
+    pub fn wait_for_start(&mut self, timeout: Duration) {
         self.start_deadline = Instant::now() + timeout;
     }
 
     /// Connects and sends an HTTP GET for `path`. Any answer shows that the server has accepted us.
-    pub(crate) async fn ask(&self, path: &'static str, timeout: Duration) -> Result<FirstAnswer, DialFailure> {
+    pub async fn ask(&self, path: &'static str, timeout: Duration) -> Result<FirstAnswer, DialFailure> {
         self.send(|| http::Request::get(path).body(Body::empty()).expect("the path is valid"), timeout).await
     }
 
     /// Like `ask`, with a call that only a client port answers, and that a member without a leader refuses at once. The
     /// error is one line.
-    pub(super) async fn probe(&self, timeout: Duration) -> Result<FirstAnswer, String> {
+    pub async fn probe(&self, timeout: Duration) -> Result<FirstAnswer, String> {
         let call = || {
             let call = http::Request::post("/etcdserverpb.Maintenance/Status").header(CONTENT_TYPE, GRPC);
             let call = call.header("te", "trailers").header("hasleader", "true").body(Body::from(EMPTY_MESSAGE));
@@ -187,7 +203,17 @@ impl Target {
         if answer.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(GRPC.as_bytes())) {
             return Ok(answer);
         }
-        Err(format!("{}: {NO_GRPC}", self.name))
+        Err(format!("{}: {}", self.name, self.no_grpc()))
+    }
+
+    /// The host and the port; `None` for a unix socket.
+    pub fn address(&self) -> Option<(&str, u16)> {
+        let host = self.uri.host()?.trim_matches(['[', ']']);
+        self.socket.is_none().then_some((host, self.uri.port_u16().unwrap_or(DEFAULT_PORT)))
+    }
+
+    fn no_grpc(&self) -> String {
+        format!("the server does not speak gRPC: check that --{} names its client port", self.trust.flags.urls)
     }
 
     async fn send(
@@ -197,7 +223,7 @@ impl Target {
     ) -> Result<FirstAnswer, DialFailure> {
         let asked = async {
             loop {
-                match self.send_once(request()).await {
+                match self.send_once(request(), timeout).await {
                     Err(DialFailure::NoHttp2(_)) if Instant::now() < self.start_deadline => {}
                     Err(guess @ DialFailure::NoHttp2(_)) => return Err(self.ask_readiness().await.unwrap_or(guess)),
                     outcome => return outcome,
@@ -234,8 +260,8 @@ impl Target {
         }
     }
 
-    async fn send_once(&self, request: http::Request<Body>) -> Result<FirstAnswer, DialFailure> {
-        let channel = self.channel().await.map_err(|error| DialFailure::of_transport(&error))?;
+    async fn send_once(&self, request: http::Request<Body>, timeout: Duration) -> Result<FirstAnswer, DialFailure> {
+        let channel = self.channel(timeout).await.map_err(|error| DialFailure::of_transport(&error))?;
         let (mut head, body) = match channel.clone().oneshot(request.map(tonic::body::Body::new)).await {
             Ok(answer) => answer.into_parts(),
             Err(error) => return Err(self.why_closed().await.unwrap_or_else(|| DialFailure::of_transport(&error))),
@@ -244,13 +270,13 @@ impl Target {
         Ok(FirstAnswer { channel, headers: head.headers, body })
     }
 
-    async fn channel(&self) -> Result<Channel, tonic::transport::Error> {
+    async fn channel(&self, timeout: Duration) -> Result<Channel, tonic::transport::Error> {
         let target = self.clone();
         let connector = tower::service_fn(move |_: Uri| {
             let target = target.clone();
             async move { target.open(HTTP2).await.map(TokioIo::new).map_err(BoxError::from) }
         });
-        let endpoint = Endpoint::from(self.uri.clone()).connect_timeout(PING_TIMEOUT.max(super::timeouts::dial()));
+        let endpoint = Endpoint::from(self.uri.clone()).connect_timeout(PING_TIMEOUT.max(timeout));
         let endpoint = endpoint.http2_keep_alive_interval(PING_TIMEOUT).keep_alive_timeout(PING_TIMEOUT);
         endpoint.connect_with_connector(connector).await
     }
@@ -258,7 +284,8 @@ impl Target {
     /// TLS offers only `protocol`.
     async fn open(&self, protocol: &[u8]) -> Result<Box<dyn Duplex>, DialFailure> {
         let host = self.uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let unreached = |error| DialFailure::Other(format!("{error}: check --endpoints, and whether the server runs"));
+        let urls = self.trust.flags.urls;
+        let unreached = |error| DialFailure::Other(format!("{error}: check --{urls}, and whether the server runs"));
         let stream = self.await_socket(host).await.map_err(unreached)?;
         let Some(mut config) = self.tls.clone() else { return Ok(stream) };
 
@@ -305,14 +332,17 @@ impl Target {
         drop(stream.write_all(GREETING).await);
         drop(stream.flush().await);
         let mut first = [0; 4];
+        let cacert = self.trust.flags.cacert;
         match (stream.read_exact(&mut first).await, first) {
             (Err(error), _) if self.tls.is_some() => Some(self.tls_failure(&error)),
-            (Err(_), _) => Some(DialFailure::NoHttp2(CLOSED.into())),
+            (Err(_), _) => Some(DialFailure::NoHttp2(format!(
+                "the server closed the connection: if it uses TLS, write https:// and give --{cacert}; otherwise see its log"
+            ))),
             (_, [0x15, 3, ..]) => {
-                Some(DialFailure::Other("the server uses TLS: write https:// and give --cacert".into()))
+                Some(DialFailure::Other(format!("the server uses TLS: write https:// and give --{cacert}")))
             }
             (_, [_, _, _, 4]) => None,
-            _ => Some(DialFailure::Other(NO_GRPC.into())),
+            _ => Some(DialFailure::Other(self.no_grpc())),
         }
     }
 
@@ -350,10 +380,13 @@ fn host_of_socket(path: &str) -> &str {
 
 fn config(endpoint: &str, trust: &Trust) -> Result<ClientConfig, String> {
     let path = trust.cacert.as_deref();
+    let DialFlags { cacert, cacert_variable, .. } = trust.flags;
     let ca = Named {
-        flag: "cacert",
+        flag: cacert,
         path: path.ok_or_else(|| {
-            format!("{endpoint}: https needs --cacert or ETCDCTL_CACERT, the authority of the server's certificate")
+            format!(
+                "{endpoint}: https needs --{cacert} or {cacert_variable}, the authority of the server's certificate"
+            )
         })?,
     };
     let builder = ClientConfig::builder_with_provider(Arc::new(tls_provider()))
@@ -364,8 +397,8 @@ fn config(endpoint: &str, trust: &Trust) -> Result<ClientConfig, String> {
     Ok(match &trust.own {
         None => builder.with_no_client_auth(),
         Some((cert, key)) => {
-            let cert = Named { flag: "cert", path: cert };
-            let key = Named { flag: "key", path: key };
+            let cert = Named { flag: trust.flags.cert, path: cert };
+            let key = Named { flag: trust.flags.key, path: key };
             let own = cert.with_key(key, &tls_provider())?;
             builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)))
         }
@@ -373,7 +406,7 @@ fn config(endpoint: &str, trust: &Trust) -> Result<ClientConfig, String> {
 }
 
 /// The cause that says something.
-pub(super) fn innermost(error: &dyn std::error::Error) -> String {
+pub fn innermost(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), innermost)
 }
 
@@ -384,7 +417,9 @@ mod tests {
 
     #[test]
     fn an_endpoint_without_a_port_has_that_of_etcd() {
-        let name = |endpoint| Target::new(endpoint, &Trust { cacert: None, own: None }).unwrap().name;
+        let name = |endpoint| {
+            Target::new(endpoint, &Trust { cacert: None, own: None, flags: DialFlags::COMMANDS }).unwrap().name
+        };
         let names = ["a.example", "http://10.0.0.1/", "[::1]", "a.example:80", "unix://a"].map(name);
         let expected =
             ["http://a.example:2379", "http://10.0.0.1:2379", "http://[::1]:2379", "http://a.example:80", "unix://a"];
@@ -395,8 +430,11 @@ mod tests {
     async fn a_server_that_starts_before_the_deadline_is_reached() {
         let directory = tempfile::tempdir().unwrap();
         let socket = directory.path().join("socket");
-        let mut target =
-            Target::new(&format!("unix://{}", socket.display()), &Trust { cacert: None, own: None }).unwrap();
+        let mut target = Target::new(
+            &format!("unix://{}", socket.display()),
+            &Trust { cacert: None, own: None, flags: DialFlags::COMMANDS },
+        )
+        .unwrap();
         assert!(target.open(HTTP2).await.is_err());
 
         target.wait_for_start(Duration::from_secs(600));

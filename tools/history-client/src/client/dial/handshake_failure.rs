@@ -1,11 +1,11 @@
-//! Says why a command's TLS handshake failed, and what to change.
+//! Says why a client's TLS handshake failed, and what to change.
 
 use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error};
 
-use super::dial::Trust;
 use super::starting_member::MAY_BE_STARTING;
+use super::{DialFlags, Trust};
 
 /// True if the server does not offer HTTP/2.
 pub(super) fn lacks_http2(error: &io::Error) -> bool {
@@ -26,18 +26,18 @@ pub(super) fn explain(error: &io::Error, trust: &Trust) -> String {
 }
 
 fn of_their_certificate(error: &CertificateError, trust: &Trust) -> String {
-    let cacert = trust.cacert.clone().unwrap_or_default();
+    let cacert = format!("--{}={}", trust.flags.cacert, trust.cacert.clone().unwrap_or_default().display());
     let why = match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            format!("no authority in --cacert={} issued it; give the file of the one that did", cacert.display())
+            format!("no authority in {cacert} issued it; give the file of the one that did")
         }
         CertificateError::ExpiredContext { .. } => "it has expired; renew the server's --cert-file".to_owned(),
         CertificateError::Expired => {
-            format!("a CA in its chain or in --cacert={} has expired; renew that CA", cacert.display())
+            format!("a CA in its chain or in {cacert} has expired; renew that CA")
         }
         CertificateError::NotValidYetContext { .. } => "it is not valid yet; check the clocks".to_owned(),
         CertificateError::NotValidYet => {
-            format!("a CA in its chain or in --cacert={} is not valid yet; check the clocks", cacert.display())
+            format!("a CA in its chain or in {cacert} is not valid yet; check the clocks")
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
             // The library writes `DnsName("a")` and `IpAddress(10.0.0.1)`.
@@ -47,15 +47,16 @@ fn of_their_certificate(error: &CertificateError, trust: &Trust) -> String {
             };
             let names = presented.iter().map(bare).collect::<Vec<_>>().join(", ");
             format!(
-                "it is for [{names}], not for {}; use one of its names in --endpoints, or add this one to it",
-                expected.to_str()
+                "it is for [{names}], not for {}; use one of its names in --{}, or add this one to it",
+                expected.to_str(),
+                trust.flags.urls
             )
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "its extended key usage lacks serverAuth; replace the server's --cert-file".to_owned()
         }
         CertificateError::Other(why) => {
-            format!("{why}; replace that certificate, in the server's --cert-file or in --cacert={}", cacert.display())
+            format!("{why}; replace that certificate, in the server's --cert-file or in {cacert}")
         }
         other => format!("{other}; replace the server's --cert-file"),
     };
@@ -64,26 +65,30 @@ fn of_their_certificate(error: &CertificateError, trust: &Trust) -> String {
 
 fn of_alert(alert: AlertDescription, trust: &Trust) -> String {
     use AlertDescription as Alert;
+    let DialFlags { urls, cert, key, .. } = trust.flags;
     if alert == Alert::NoApplicationProtocol {
         return MAY_BE_STARTING.to_owned();
     }
     if matches!(alert, Alert::ProtocolVersion | Alert::InsufficientSecurity) {
-        return "the server shares no TLS version or protocol with us: check that --endpoints names its client port"
-            .to_owned();
+        return format!(
+            "the server shares no TLS version or protocol with us: check that --{urls} names its client port"
+        );
     }
     if alert == Alert::HandshakeFailure {
-        return "the server ended the TLS handshake: it wants another --cert, or shares no cipher or kind of key with us; \
-                its log has the reason"
-            .to_owned();
+        return format!(
+            "the server ended the TLS handshake: it wants another --{cert}, or shares no cipher or kind of key with us; \
+             its log has the reason"
+        );
     }
-    let Some((cert, _)) = &trust.own else {
+    let Some((file, _)) = &trust.own else {
         return match alert {
             Alert::CertificateRequired | Alert::BadCertificate => {
-                "the server's TLS asks for a client certificate: give --cert and --key".to_owned()
+                format!("the server's TLS asks for a client certificate: give --{cert} and --{key}")
             }
-            _ => "the server ended the TLS handshake: give --cert and --key if it asks for a client certificate; \
-                  its log has the reason"
-                .to_owned(),
+            _ => format!(
+                "the server ended the TLS handshake: give --{cert} and --{key} if it asks for a client certificate; \
+                 its log has the reason"
+            ),
         };
     };
     let why = match alert {
@@ -93,5 +98,5 @@ fn of_alert(alert: AlertDescription, trust: &Trust) -> String {
         Alert::UnsupportedCertificate => "give one whose extended key usage has clientAuth",
         _ => "check its authority, dates and allowed names; the server's log has the reason",
     };
-    format!("the server's TLS refuses the certificate --cert={}: {why}", cert.display())
+    format!("the server's TLS refuses the certificate --{cert}={}: {why}", file.display())
 }

@@ -1,0 +1,165 @@
+//! A source that is gone, has compacted past its replica, went back, or has other data.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use kit::support::page::{Metrics, ask};
+use kit::support::program::Run;
+use kit::support::server::Server;
+
+use super::{await_output, check_equal, connect, replica_of, source};
+
+fn copy(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-aT").args([from, to]).status().unwrap().success());
+}
+
+/// Copies the directory of a server, and starts it again.
+async fn save(server: &mut Server) -> PathBuf {
+    let saved = server.scratch().join("saved");
+    server.kill();
+    copy(&server.data(), &saved);
+    server.start_again().await;
+    saved
+}
+
+async fn go_back(server: &mut Server, saved: &Path) {
+    server.kill();
+    std::fs::remove_dir_all(server.data()).unwrap();
+    copy(saved, &server.data());
+    server.start_again().await;
+}
+
+fn run_all(server: &Server, lines: &[&str]) {
+    lines.iter().for_each(|line| drop(server.run(line).unwrap()));
+}
+
+#[tokio::test]
+async fn without_its_source_a_replica_serves_history_and_nothing_that_claims_to_be_fresh() {
+    let (mut source, _) = source().await;
+    let mut replica = replica_of(&source).await;
+    run_all(&source, &["put a 1", "put a 2"]);
+    check_equal(&source, &replica).await;
+    source.kill();
+    replica.kill();
+    replica.spawn();
+
+    await_output(&replica, "status", "ERROR: the replica does not follow etcd").await;
+    replica.client_command("get a").run().check(1, "cannot confirm its data with etcd");
+    replica.client_command("undo a --yes").run().check(1, "nothing was written");
+    replica.client_command("show a --at 2").run().check(0, "1");
+    assert_eq!(
+        (ask(&replica.url(), "GET", "/livez").await.0, ask(&replica.url(), "GET", "/readyz").await.0),
+        (200, 503)
+    );
+
+    source.start_again().await;
+    await_output(&replica, "status", "is healthy").await;
+}
+
+#[tokio::test]
+async fn a_hole_is_named_and_what_was_deleted_in_it_can_be_restored() {
+    let (source, _) = source().await;
+    let mut replica = replica_of(&source).await;
+    run_all(&source, &["put gone 1", "put gone 2", "put again 1", "put edited 1", "put same 1"]);
+    check_equal(&source, &replica).await;
+    replica.kill();
+    let hole = ["put edited 2", "del gone", "del again", "put again 2", "put edited 3", "put brief 1", "del brief"];
+    run_all(&source, &hole);
+    run_all(&source, &["compact 13", "put later 1"]);
+
+    replica.start_again().await;
+    check_equal(&source, &replica).await;
+    replica.client_command("status").run().check(0, "missed the revisions 7 to 13");
+    assert!(!replica.data().join("source.db").exists());
+    assert_eq!(replica.run("show gone --at 2").unwrap().trim(), "1");
+    replica.client_command("show edited --at 8").run().check(1, "give 6 or 13");
+
+    let undo = replica.client_command("undo gone --yes").run();
+    assert!(undo.stderr.contains("missed the revisions 7 to 13"), "{undo:?}");
+    undo.check(0, "wrote 1 key");
+    assert_eq!(source.run("get gone --print-value-only").unwrap(), "2\n");
+}
+
+#[tokio::test]
+async fn a_source_that_went_back_stops_its_replica_whatever_it_has_done_since() {
+    let since: [(&[&str], &str); 3] = [
+        (&[], "gone back from revision 4 to 2"),
+        (&["put b 1", "put b 2", "put b 3"], "other changes at revision 4"),
+        (&["put b 1", "put b 2", "put b 3", "compact 5"], "contradicts the replica"),
+    ];
+    for (lines, reason) in since {
+        let (mut source, _) = source().await;
+        run_all(&source, &["put a kept"]);
+        let saved = save(&mut source).await;
+        let mut replica = replica_of(&source).await;
+        run_all(&source, &["put a lost", "put c lost"]);
+        check_equal(&source, &replica).await;
+
+        replica.kill();
+        go_back(&mut source, &saved).await;
+        run_all(&source, lines);
+        replica.spawn();
+        await_output(&replica, "status", reason).await;
+        replica.await_line("stops following").await;
+
+        // The verdict outlasts a restart, and needs no source.
+        replica.terminate();
+        replica.wait().await;
+        source.kill();
+        replica.spawn();
+        let status = await_output(&replica, "status", reason).await;
+        assert!(status.contains("dump PREFIX --at 4"), "{status}");
+        assert_eq!(Metrics::of(&replica.url()).await.value("sternpost_replica_stopped"), 1.0);
+        replica.client_command("dump c --at 4").run().check(0, "lost");
+        replica.client_command("get a --consistency=s").run().check(0, "lost");
+    }
+}
+
+#[tokio::test]
+async fn another_cluster_is_not_followed_and_the_true_one_is_again() {
+    let (mut source, _) = source().await;
+    run_all(&source, &["put a 1"]);
+    let saved = save(&mut source).await;
+    let replica = replica_of(&source).await;
+
+    let (mut stranger, _) = super::source().await;
+    run_all(&stranger, &["put a 1", "put b 2"]);
+    let foreign = save(&mut stranger).await;
+    go_back(&mut source, &foreign).await;
+    await_output(&replica, "status", "and the replica has the data of").await;
+    assert_eq!(replica.run("get b --consistency=s").unwrap(), "");
+
+    go_back(&mut source, &saved).await;
+    await_output(&replica, "status", "is healthy").await;
+    check_equal(&source, &replica).await;
+}
+
+/// The source has another past than its replica, and the same last revision.
+async fn with_other_past(of_source: &str) -> (Server, Server) {
+    let (mut source, _) = source().await;
+    let saved = save(&mut source).await;
+    let mut replica = replica_of(&source).await;
+    run_all(&source, &["put a right", "put z 1"]);
+    check_equal(&source, &replica).await;
+
+    replica.kill();
+    go_back(&mut source, &saved).await;
+    run_all(&source, &[of_source, "put z 1"]);
+    replica.start_again().await;
+    (source, replica)
+}
+
+#[tokio::test]
+async fn a_wrong_value_fails_the_comparison() {
+    let (_source, replica) = with_other_past("put a wrong").await;
+    replica.client_command("status --compare-hashes").run().check(1, "hash differs from etcd's");
+    assert_eq!(Metrics::of(&replica.url()).await.value("sternpost_replica_hashes_differ"), 1.0);
+}
+
+#[tokio::test]
+async fn a_differing_version_triple_is_not_applied() {
+    let (source, replica) = with_other_past("put b 1").await;
+    connect(&source).await.put("a", "new", None).await.unwrap();
+    await_output(&replica, "status", "a version triple of revision 4 differs").await;
+    assert_eq!(replica.run("get a --consistency=s --print-value-only").unwrap(), "right\n");
+}

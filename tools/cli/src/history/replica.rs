@@ -1,0 +1,87 @@
+//! The commands on kept history at a replica: they say what it lacks, and an undo writes to its etcd.
+
+use rpc_wire::pb::etcdserverpb::{MemberListRequest, MemberListResponse};
+use tools_history_client::pb;
+use tools_history_client::pb::replica::State;
+
+use super::HistoryRequest;
+use crate::client::Client;
+use crate::error::{CommandError, note};
+
+impl HistoryRequest<'_> {
+    /// Does nothing unless the server is a replica.
+    pub(super) async fn meet_replica(&self, client: &mut Client) -> Result<(), CommandError> {
+        let Some(replica) = client.resolve(pb::ResolveRequest::default()).await?.replica else {
+            if self.write_to.is_empty() {
+                return Ok(());
+            }
+            return Err(format!("--write-to is for a replica, and {} is none", client.name()).into());
+        };
+
+        if replica.state() != State::Following {
+            let behind = format!("{} does not follow etcd beyond revision {}", client.name(), replica.revision);
+            if self.writes {
+                return Err(format!("nothing was written: {behind}; `sternpost status` has the next step").into());
+            }
+            note(format_args!("{behind}: {}", objects::escaped_line(&replica.reason)));
+        }
+        self.note_holes(client, &replica.holes).await;
+        if self.writes {
+            let urls = if self.write_to.is_empty() { &replica.urls } else { self.write_to };
+            let source = connect_to_source(client, urls, replica.cluster_id).await.map_err(|why| {
+                format!(
+                    "an undo at a replica writes to its etcd, with your credentials; --write-to names other URLs: {why}"
+                )
+            })?;
+            note(format_args!("this is a replica, so the undo writes to etcd at {}", source.name()));
+            client.calls.write_to(source.calls);
+        }
+        Ok(())
+    }
+
+    /// Names the holes behind the earliest moment that the command reads.
+    async fn note_holes(&self, client: &Client, holes: &[pb::Hole]) {
+        if holes.is_empty() {
+            return;
+        }
+
+        let when = self.since.or(self.moments.first().copied());
+        let resolved = client.resolve(pb::ResolveRequest { when, at_least_floor: true, keys: None }).await;
+        // The command itself reports a moment that is refused.
+        let resolved = resolved.unwrap_or_default();
+        let from = if when.is_some() { resolved.asked } else { resolved.floor }.unwrap_or_default().revision;
+        for pb::Hole { first, last } in holes.iter().filter(|hole| hole.last > from) {
+            note(format_args!(
+                "the replica missed the revisions {first} to {last}: it has only the last put of each key there, \
+                 and lists all deletions at {first}"
+            ));
+        }
+    }
+}
+
+/// Connects to the etcd that `replica` follows, and to no other.
+async fn connect_to_source(replica: &Client, urls: &[String], cluster_id: u64) -> Result<Client, CommandError> {
+    let source = Client::connect(&replica.connection().at(urls)).await?;
+
+    // Clusters with the same names and peer URLs have the same id, as all with etcd's defaults do. So the revision must
+    // fit too: the replica confirms its own with the true source, before and after.
+    let before = confirmed_state(replica).await?.1;
+    let (cluster, revision) = confirmed_state(&source).await?;
+    let after = confirmed_state(replica).await?.1;
+    if cluster != cluster_id || !(before..=after).contains(&revision) {
+        return Err(format!(
+            "{} is cluster {cluster:x} at revision {revision}, but the replica follows {cluster_id:x} at revision {after}",
+            source.name()
+        )
+        .into());
+    }
+    Ok(source)
+}
+
+/// The cluster id and the revision of a server, after a barrier. It needs no right to any key.
+async fn confirmed_state(client: &Client) -> Result<(u64, i64), CommandError> {
+    let barrier = client.ask("/etcdserverpb.Cluster/MemberList", MemberListRequest { linearizable: true }).await;
+    let _: MemberListResponse = barrier.map_err(|refusal| client.explain(refusal))?;
+    let header = client.status().await.map_err(|refusal| client.explain(refusal))?.header.unwrap_or_default();
+    Ok((header.cluster_id, header.revision))
+}

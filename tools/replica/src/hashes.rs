@@ -1,0 +1,94 @@
+//! Compares `HashKV` with the source's. Equal hashes prove equal keys, values, revisions and leases of keys.
+
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
+use rpc_services::hash_kv;
+use rpc_wire::pb::sternpost::v1 as pb;
+use storage::{Error, Revision, ToTheEnd};
+use tokio::time::{sleep, timeout};
+use tracing::{error, info, warn};
+
+use crate::blocking;
+use crate::interruption::Interruption;
+use crate::polls::STALL_TIMEOUT;
+use crate::replica::EtcdReplica;
+use crate::source::Source;
+
+const COMPARISON_INTERVAL: Duration = Duration::from_secs(3600);
+/// The pause after a comparison without a result.
+const RETRY_INTERVAL: Duration = Duration::from_secs(300);
+/// The first comparison waits so long, so that a replica which keeps reconnecting does not keep etcd hashing.
+const FIRST_DELAY: Duration = Duration::from_secs(10);
+/// The most hashes that one comparison asks for, and the pause between them. etcd's hash is in flux while it compacts.
+const ATTEMPTS_MAX: usize = 5;
+const ATTEMPT_PAUSE: Duration = Duration::from_secs(1);
+
+/// The result of a comparison.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Comparison {
+    pub(crate) is_equal: bool,
+    pub(crate) at: Instant,
+    /// The revision of the hashes, and the time.
+    pub(crate) moment: pb::Moment,
+}
+
+impl EtcdReplica {
+    pub(crate) async fn compare_regularly(&self, source: &Source) -> Infallible {
+        loop {
+            let age = self.comparison.lock().map_or(COMPARISON_INTERVAL, |last| last.at.elapsed());
+            sleep(COMPARISON_INTERVAL.saturating_sub(age).max(FIRST_DELAY)).await;
+            if let Err(interruption) = self.compare(source).await {
+                warn!("cannot compare hashes with etcd: {}", interruption.at(&source.url));
+                sleep(RETRY_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Records the result. A difference counts once it was found twice.
+    pub(crate) async fn compare(&self, source: &Source) -> Result<(), Interruption> {
+        let _turn = self.comparing.lock().await;
+        let mut has_differed = false;
+        for _ in 0..ATTEMPTS_MAX {
+            match self.compare_once(source).await? {
+                Some((revision, is_equal)) if is_equal || has_differed => {
+                    if is_equal {
+                        info!(with = source.url, %revision, "the hashes of etcd and the replica are equal");
+                    } else {
+                        error!(with = source.url, %revision, "the hashes of etcd and the replica differ");
+                    }
+                    let moment = pb::Moment { revision: revision.0, time_ms: self.keyspace.server().wall_ms() };
+                    *self.comparison.lock() = Some(Comparison { is_equal, at: Instant::now(), moment });
+                    return Ok(());
+                }
+                Some(_) => has_differed = true,
+                None => {}
+            }
+            sleep(ATTEMPT_PAUSE).await;
+        }
+        Err(Interruption::Passing("a compaction has overtaken each hash".to_owned()))
+    }
+
+    /// The revision of the hashes, and whether they are equal. `None` if they have different compacted revisions.
+    async fn compare_once(&self, source: &Source) -> Result<Option<(Revision, bool)>, Interruption> {
+        let theirs = source.hash().await?;
+        // etcd 3.5 has the revision of the hash only in the header.
+        let revision = Revision(match theirs.hash_revision {
+            0 => theirs.header.unwrap_or_default().revision,
+            revision => revision,
+        });
+        let behind = |_| Interruption::Passing(format!("the replica has not reached revision {revision}"));
+        timeout(STALL_TIMEOUT, self.reach(revision)).await.map_err(behind)?;
+
+        let compacted = Revision(theirs.compact_revision);
+        if compacted > self.keyspace.status().compacted {
+            self.compact(compacted).await?;
+        }
+        let keyspace = self.keyspace.clone();
+        let own = match blocking(move || hash_kv::hash(&keyspace, revision.0, &ToTheEnd)).await {
+            Err(Error::Compacted { .. }) => None,
+            own => own?,
+        };
+        Ok(own.filter(|own| own.compacted == compacted).map(|own| (revision, own.hash == theirs.hash)))
+    }
+}

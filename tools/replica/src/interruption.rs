@@ -1,0 +1,57 @@
+//! Why a replica ends its connection to a member of the source.
+
+use rpc_wire::status::{self, Denial};
+use tonic::Status;
+use tools_history_client::ClientError;
+use tools_history_client::dial::innermost;
+
+/// Each prints as one line without a key's name, because every user of the replica may see it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Interruption {
+    /// The same or another member may do later.
+    #[error("{0}")]
+    Passing(String),
+    /// The source has authentication, and the replica no login that it accepts.
+    #[error("{0}; give --replica-user-file, with a user who has the role root")]
+    Denied(String),
+    /// The source has compacted revisions that the replica lacks.
+    #[error("etcd has compacted revisions that the replica lacks, so it copies a new snapshot")]
+    CompactedPast,
+    #[error("it is cluster {found:x}, and the replica has the data of {own:x}")]
+    OtherCluster { found: u64, own: u64 },
+    /// The source's history is no longer the replica's.
+    #[error("{0}, so etcd was restored or replaced, or one of the two is corrupt")]
+    Diverged(String),
+}
+
+impl From<Status> for Interruption {
+    fn from(refusal: Status) -> Interruption {
+        if std::error::Error::source(&refusal).is_some() {
+            return Interruption::Passing(format!("the connection broke ({})", innermost(&refusal)));
+        }
+
+        let is_denied = status::denial_before_call(&refusal).is_some_and(|denial| denial != Denial::Token);
+        let line = ClientError::from(refusal).to_string();
+        if is_denied { Interruption::Denied(line) } else { Interruption::Passing(line) }
+    }
+}
+
+impl From<storage::Error> for Interruption {
+    fn from(error: storage::Error) -> Interruption {
+        Interruption::Passing(match error {
+            storage::Error::NoSpace => {
+                "the replica is full; free its volume, or raise its --quota-backend-bytes".to_owned()
+            }
+            error => error.to_string(),
+        })
+    }
+}
+
+impl Interruption {
+    /// The line with the member's URL.
+    pub(crate) fn at(&self, url: &str) -> String {
+        let line = self.to_string();
+        // A failure to connect names the URL already.
+        if line.contains(url) { line } else { format!("{url}: {line}") }
+    }
+}

@@ -1,0 +1,48 @@
+//! A read-only replica of a running etcd, its *source*, with the source's revisions.
+//!
+//! The replica copies one snapshot, and then applies one watch of all keys. It only reads from the source: `source.rs`
+//! has every call that it makes.
+//!
+//! | file | does |
+//! |---|---|
+//! | `first_copy.rs` | fills an empty data directory |
+//! | `replica.rs` | answers the services: the barrier and the status |
+//! | `follow.rs` | connects to a member, checks that it continues the replica, and tries the next after a failure |
+//! | `feed.rs` | applies the watch |
+//! | `polls.rs` | copies what no watch tells: compactions, leases, users and roles |
+//! | `hashes.rs` | compares `HashKV` |
+//! | `hole.rs` | applies a new snapshot, after the source has compacted revisions that the replica lacks |
+//! | `admission.rs` | refuses the calls that a replica must not serve |
+//! | `replica_file.rs` | what outlasts a restart |
+//!
+//! The store checks each revision and each version triple itself (`storage/src/mvcc/apply/replica.rs`).
+//!
+//! The crate is internal to Sternpost, and has no stable API.
+
+mod admission;
+mod feed;
+mod first_copy;
+mod follow;
+mod hashes;
+mod hole;
+mod interruption;
+mod polls;
+mod replica;
+mod replica_file;
+mod settings;
+mod source;
+
+pub use admission::admission;
+pub use first_copy::{check_no_replica, prepare_directory};
+pub use replica::EtcdReplica;
+pub use settings::ReplicaSettings;
+
+/// Runs work that waits for the disk.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(outcome) => outcome,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime is ending.
+        Err(_) => std::future::pending().await,
+    }
+}

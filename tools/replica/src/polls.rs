@@ -1,0 +1,145 @@
+//! Asks the source for what no watch tells: its revision, its compactions, its leases, and its users and roles.
+//!
+//! Each loop runs beside the feed, and ends the connection when it fails.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use storage::{Error, LeaseId, Revision, SourceRecord, ToTheEnd};
+use tokio::time::{sleep, timeout};
+use tracing::info;
+
+use crate::blocking;
+use crate::follow::DownloadTurns;
+use crate::interruption::Interruption;
+use crate::replica::{EtcdReplica, Lag};
+use crate::source::Source;
+
+/// How often the source is asked for its revision and its compacted revision.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The same for its leases, and for its users. etcd answers the second question through its Raft log.
+const LEASE_INTERVAL: Duration = Duration::from_secs(10);
+const USER_INTERVAL: Duration = Duration::from_secs(5);
+/// A watch that lacks revisions, and delivers none for so long, is given up. One of 500,000 deletions takes seconds.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// The questions for TTLs that are under way at the same time.
+const LEASES_AT_ONCE: usize = 32;
+
+/// Whether authentication is on, and the revision of users and roles.
+pub(crate) type AuthState = (bool, u64);
+
+impl EtcdReplica {
+    pub(crate) async fn measure_lag(&self, source: &Source) -> Result<Infallible, Interruption> {
+        loop {
+            let asked = Instant::now();
+            let own = self.keyspace.revision();
+            let revision = source.revision().await?;
+            if revision < own {
+                // The next connection looks again, and stops the replica.
+                return Err(Interruption::Passing(format!("it answers with revision {revision}, below {own}")));
+            }
+
+            let mut applied = self.applied.subscribe();
+            while *applied.borrow_and_update() < revision {
+                let silent = |_| Interruption::Passing(format!("its watch does not deliver revision {revision}"));
+                drop(timeout(STALL_TIMEOUT, applied.changed()).await.map_err(silent)?);
+            }
+            *self.lag.lock() = Lag { asked, took: asked.elapsed() };
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    pub(crate) async fn follow_compactions(&self, source: &Source) -> Result<Infallible, Interruption> {
+        loop {
+            if let Some(compacted) = source.compacted_above(self.keyspace.status().compacted).await? {
+                self.reach(compacted).await;
+                self.compact(compacted).await?;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Repeats a compaction of the source. Each keeps history: whoever compacts etcd does not speak to the replica.
+    pub(crate) async fn compact(&self, upto: Revision) -> Result<(), Error> {
+        let keyspace = self.keyspace.clone();
+        let prelude = blocking(move || keyspace.server().prepare_compaction(upto, &ToTheEnd)).await?;
+        match self.keyspace.server().replicate_compaction(upto, prelude).await {
+            Err(Error::Compacted { .. }) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    pub(crate) async fn follow_leases(&self, source: &Source) -> Result<Infallible, Interruption> {
+        loop {
+            // A lease that the feed adds meanwhile may be newer than the source's list.
+            let mut ended = self.keyspace.leases();
+            let living: BTreeSet<LeaseId> =
+                source.leases().await?.leases.iter().map(|lease| LeaseId(lease.id)).collect();
+            ended.retain(|id| !living.contains(id));
+
+            self.copy_new_leases(source, living).await?;
+            if !ended.is_empty() {
+                self.keyspace.server().replicate(SourceRecord::Leases(Vec::new(), ended)).await?;
+            }
+            sleep(LEASE_INTERVAL).await;
+        }
+    }
+
+    /// Adds those of these leases that the replica lacks, and the source still has.
+    pub(crate) async fn copy_new_leases(
+        &self,
+        source: &Source,
+        mut ids: BTreeSet<LeaseId>,
+    ) -> Result<(), Interruption> {
+        ids.retain(|id| !self.keyspace.server().has_lease(*id));
+        let answers = stream::iter(ids).map(|id| source.time_to_live(id)).buffer_unordered(LEASES_AT_ONCE);
+        let answers: Vec<_> = answers.try_collect().await?;
+
+        let living = answers.iter().filter(|lease| lease.granted_ttl > 0);
+        let living = Vec::from_iter(living.map(|lease| (LeaseId(lease.id), lease.granted_ttl)));
+        if !living.is_empty() {
+            self.keyspace.server().replicate(SourceRecord::Leases(living, Vec::new())).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn follow_users(
+        self: &Arc<Self>,
+        source: &Source,
+        downloads: &mut DownloadTurns,
+        mut known: AuthState,
+    ) -> Result<Infallible, Interruption> {
+        loop {
+            sleep(USER_INTERVAL).await;
+            known = self.copy_users(source, downloads, Some(known)).await?;
+        }
+    }
+
+    /// Copies users and roles if they have changed. Only a snapshot has the hashes of their passwords.
+    ///
+    /// `known` is the last result at this member. With it, a member whose snapshot contradicts its answer is asked for
+    /// only one.
+    pub(crate) async fn copy_users(
+        self: &Arc<Self>,
+        source: &Source,
+        downloads: &mut DownloadTurns,
+        known: Option<AuthState>,
+    ) -> Result<AuthState, Interruption> {
+        let answer = source.auth_status().await?;
+        let state = (answer.enabled, answer.auth_revision.max(1));
+        self.record_needs_logins(answer.enabled).await;
+        let own = self.keyspace.server().access();
+        if state == (own.is_enabled(), own.revision()) || Some(state) == known {
+            return Ok(state);
+        }
+
+        let download = downloads.download(self, source).await?;
+        let access = download.snapshot.access();
+        self.keyspace.server().replicate(SourceRecord::Access(access.into())).await?;
+        info!(authentication = access.is_enabled(), users = access.users().count(), "copied etcd's users and roles");
+        Ok(state)
+    }
+}

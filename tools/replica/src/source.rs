@@ -1,0 +1,225 @@
+//! One connection to a member of the source, and every call that the replica makes there. None of them writes.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+use prost::Message;
+use rpc_wire::pb::etcdserverpb as pb;
+use rpc_wire::pb::etcdserverpb::watch_request::RequestUnion;
+use rpc_wire::status;
+use storage::dir::Entry;
+use storage::fs::{FileSystem, OpenMode, RealFs};
+use storage::{Error, LeaseId, Revision, SnapshotFile};
+use tempfile::TempPath;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+use tonic::Status;
+use tools_history_client::ApiClient;
+use tracing::info;
+
+use crate::blocking;
+use crate::interruption::Interruption;
+use crate::settings::ReplicaSettings;
+
+/// How long a member may take for a connection, and for a call that reads little.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for a hash of all data, and for each piece of a snapshot.
+const LONG_TIMEOUT: Duration = Duration::from_secs(300);
+/// The oldest etcd that tells when its users change.
+const VERSION_MIN: [u64; 2] = [3, 5];
+/// What a download leaves free, in bytes. etcd may be on the same volume.
+const VOLUME_RESERVE: u64 = 256 << 20;
+/// A download writes this many bytes at a time.
+const WRITE_BYTES: usize = 4 << 20;
+/// The lowest key, and as the end of a range no end.
+const ZERO: Bytes = Bytes::from_static(&[0]);
+
+/// A connection to one member.
+pub(crate) struct Source {
+    client: ApiClient,
+    pub(crate) url: String,
+    pub(crate) cluster_id: u64,
+    /// The last answer of `revision`, and when it was asked for.
+    confirmed: Mutex<Option<(Instant, Revision)>>,
+}
+
+/// A checked snapshot in the data directory. Its file is deleted when `path` is dropped, because it has every Secret.
+pub(crate) struct Download {
+    pub(crate) snapshot: SnapshotFile,
+    pub(crate) path: TempPath,
+}
+
+impl std::fmt::Debug for Source {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.url)
+    }
+}
+
+impl Source {
+    pub(crate) async fn connect(settings: &ReplicaSettings, url: &str) -> Result<Source, Interruption> {
+        let target = settings.target(url).map_err(Interruption::Passing)?;
+        let answer = target.probe(CALL_TIMEOUT).await.map_err(Interruption::Passing)?;
+        let mut client = ApiClient::new(answer.channel);
+        if let Some(login) = settings.login().map_err(Interruption::Passing)? {
+            within(CALL_TIMEOUT, client.log_in(login)).await?;
+        }
+
+        let mut source = Source { client, url: target.name, cluster_id: 0, confirmed: Mutex::default() };
+        let status = source.status().await?;
+        let version = Vec::from_iter(status.version.split('.').map_while(|number| number.parse::<u64>().ok()));
+        if version.as_slice() < VERSION_MIN.as_slice() {
+            let version = status.version.escape_debug();
+            return Err(Interruption::Passing(format!("it is etcd {version}, and a replica needs 3.5 or later")));
+        }
+        source.cluster_id = status.header.unwrap_or_default().cluster_id;
+        Ok(source)
+    }
+
+    async fn call<Q, R>(&self, path: &'static str, request: Q) -> Result<R, Status>
+    where
+        Q: Message + Clone + 'static,
+        R: Message + Default + 'static,
+    {
+        within(CALL_TIMEOUT, self.client.call(path, request)).await
+    }
+
+    pub(crate) async fn status(&self) -> Result<pb::StatusResponse, Status> {
+        self.call("/etcdserverpb.Maintenance/Status", pb::StatusRequest {}).await
+    }
+
+    async fn count_one_key(&self, revision: i64) -> Result<pb::RangeResponse, Status> {
+        let request = pb::RangeRequest { key: ZERO, revision, count_only: true, ..Default::default() };
+        self.call("/etcdserverpb.KV/Range", request).await
+    }
+
+    /// The source's revision, by a linearizable read that began after this call. Waiting callers share the next read.
+    pub(crate) async fn revision(&self) -> Result<Revision, Status> {
+        let arrived = Instant::now();
+        let mut confirmed = self.confirmed.lock().await;
+        if let Some((asked, revision)) = *confirmed
+            && asked > arrived
+        {
+            return Ok(revision);
+        }
+
+        let asked = Instant::now();
+        let header = self.count_one_key(0).await?.header.unwrap_or_default();
+        // A connection that broke is made again without notice.
+        if header.cluster_id != self.cluster_id {
+            return Err(status::without_source("another cluster answers at its URL"));
+        }
+        *confirmed = Some((asked, Revision(header.revision)));
+        Ok(Revision(header.revision))
+    }
+
+    /// The source's compacted revision, if that is above `known`. The source must have reached `known`.
+    pub(crate) async fn compacted_above(&self, known: Revision) -> Result<Option<Revision>, Status> {
+        let known = known.max(Revision::FIRST);
+        match self.count_one_key(known.0).await {
+            Err(refusal) if status::is_compacted(&refusal) => {}
+            outcome => return outcome.map(|_| None),
+        }
+
+        // Only the cancellation of a watch names the compacted revision.
+        let mut responses = self.watch(Bytes::new(), known).await?;
+        while let Some(response) = within(CALL_TIMEOUT, responses.try_next()).await? {
+            if response.compact_revision > 0 {
+                return Ok(Some(Revision(response.compact_revision)));
+            }
+        }
+        Err(status::stopped())
+    }
+
+    /// Watches all keys. The member ends the watch if it loses its leader.
+    pub(crate) async fn watch_all(&self, from: Revision) -> Result<WatchResponses, Status> {
+        self.watch(ZERO, from).await
+    }
+
+    async fn watch(&self, range_end: Bytes, from: Revision) -> Result<WatchResponses, Status> {
+        // With `fragment`, etcd would take quadratic time for a large revision.
+        let create = pb::WatchCreateRequest { key: ZERO, range_end, start_revision: from.0, ..Default::default() };
+        let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        within(CALL_TIMEOUT, self.client.watch(|| stream::iter([request.clone()]).chain(stream::pending()))).await
+    }
+
+    pub(crate) async fn leases(&self) -> Result<pb::LeaseLeasesResponse, Status> {
+        self.call("/etcdserverpb.Lease/LeaseLeases", pb::LeaseLeasesRequest {}).await
+    }
+
+    pub(crate) async fn time_to_live(&self, id: LeaseId) -> Result<pb::LeaseTimeToLiveResponse, Status> {
+        self.call("/etcdserverpb.Lease/LeaseTimeToLive", pb::LeaseTimeToLiveRequest { id: id.0, keys: false }).await
+    }
+
+    pub(crate) async fn auth_status(&self) -> Result<pb::AuthStatusResponse, Status> {
+        self.call("/etcdserverpb.Auth/AuthStatus", pb::AuthStatusRequest {}).await
+    }
+
+    /// The hash at the member's current revision. For a given revision, etcd may answer with the hash of a past compaction.
+    pub(crate) async fn hash(&self) -> Result<pb::HashKvResponse, Status> {
+        within(LONG_TIMEOUT, self.client.call("/etcdserverpb.Maintenance/HashKV", pb::HashKvRequest::default())).await
+    }
+
+    /// Fetches a snapshot into the data directory, and checks its hash.
+    pub(crate) async fn download(&self, dir: &Path) -> Result<Download, Interruption> {
+        let path = Entry::SourceSnapshotDraft.path(dir);
+        let failed = |error| Error::io(format!("write {}", path.display()), &error);
+        let bytes = self.status().await?.db_size.unsigned_abs();
+        let free = RealFs.volume(dir).map_err(failed)?.free;
+        if free < bytes + VOLUME_RESERVE {
+            let [needed, free] = [bytes + VOLUME_RESERVE, free].map(text::size::text);
+            return Err(Interruption::Passing(format!(
+                "a snapshot needs {needed} in {}, and {free} are free",
+                dir.display()
+            )));
+        }
+
+        info!(from = self.url, bytes, "fetching a snapshot of etcd");
+        let file = RealFs.open(&path, OpenMode::CreateNew).map_err(failed)?;
+        let draft = TempPath::try_from_path(&path).map_err(failed)?;
+        let call = self.client.etcd_stream("/etcdserverpb.Maintenance/Snapshot", pb::SnapshotRequest {});
+        let mut pieces = within(LONG_TIMEOUT, call).await?;
+        let mut written = 0;
+        loop {
+            let mut buffer = Vec::with_capacity(2 * WRITE_BYTES);
+            while buffer.len() < WRITE_BYTES
+                && let Some(pb::SnapshotResponse { blob, .. }) = within(LONG_TIMEOUT, pieces.try_next()).await?
+            {
+                buffer.extend_from_slice(&blob);
+            }
+
+            let is_last = buffer.len() < WRITE_BYTES;
+            let offset = written;
+            written += buffer.len() as u64;
+            // Each piece is synced, because one large sync at the end would delay an etcd on the same disk.
+            let file = Arc::clone(&file);
+            blocking(move || file.write_at(offset, &buffer).and_then(|()| file.sync())).await.map_err(failed)?;
+            if is_last {
+                break;
+            }
+        }
+
+        let snapshot = blocking(move || SnapshotFile::of_file(file)).await?;
+        Ok(Download { snapshot, path: draft })
+    }
+}
+
+pub(crate) type WatchResponses = BoxStream<'static, Result<pb::WatchResponse, Status>>;
+
+async fn within<R>(limit: Duration, call: impl Future<Output = Result<R, Status>>) -> Result<R, Status> {
+    timeout(limit, call).await.unwrap_or_else(|_| Err(status::no_answer(limit)))
+}
+
+/// Deletes what a crash during a download has left.
+pub(crate) fn remove_draft(dir: &Path) -> Result<(), Error> {
+    let path = Entry::SourceSnapshotDraft.path(dir);
+    match RealFs.remove(&path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(Error::io(format!("remove {}", path.display()), &error))
+        }
+        _ => Ok(()),
+    }
+}
