@@ -87,7 +87,9 @@ impl Keyspace {
 
         let (reply, receiver) = oneshot::channel();
         let call = Call::new(shared.clock.monotonic());
-        let length = if command.deletes_many() { CommandLength::Unbounded } else { CommandLength::Short };
+        // One revision of a replica's source may have as many deletions as a range.
+        let is_unbounded = command.deletes_many() || self.inner.is_replica;
+        let length = if is_unbounded { CommandLength::Unbounded } else { CommandLength::Short };
         let called = Some(call.clone());
         shared.queue.push_to(slot, Queued { command, bytes, reply: Some(reply), called })?;
 

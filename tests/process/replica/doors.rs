@@ -66,7 +66,10 @@ async fn a_replica_closes_when_its_source_begins_to_need_logins() {
     let (mut source, mut client) = source().await;
     client.put("secret", "value", None).await.unwrap();
     let mut replica = replica_of(&source).await;
+    let mut early = super::connect(&replica).await.watch("secret", None).await.unwrap();
+    assert!(early.message().await.unwrap().unwrap().created());
     add_users(&source, &mut client).await;
+    assert!(early.message().await.ok().flatten().is_none_or(|end| end.canceled()), "an open watch goes on");
     await_output(&replica, "get secret --consistency=s", "closed until it has etcd's users").await;
     await_output(&replica, "status", "give --replica-user-file").await;
 

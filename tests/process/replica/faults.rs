@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use kit::support::page::{Metrics, ask};
-use kit::support::program::Run;
+use kit::support::program::{Run, sternpost};
 use kit::support::server::Server;
 
 use super::{await_output, check_equal, connect, replica_of, source};
@@ -113,6 +113,40 @@ async fn a_source_that_went_back_stops_its_replica_whatever_it_has_done_since() 
         replica.client_command("dump c --at 4").run().check(0, "lost");
         replica.client_command("get a --consistency=s").run().check(0, "lost");
     }
+}
+
+#[tokio::test]
+async fn a_restore_that_has_lost_only_new_keys_is_not_taken_for_a_hole() {
+    let (mut source, _) = source().await;
+    run_all(&source, &["put a 1", "put a 2", "put a 3", "put a 4", "put a 5"]);
+    let snapshot = source.scratch().join("snapshot.db");
+    source.run(&format!("snapshot save {}", snapshot.display())).unwrap();
+    // The same flags give a restored store the same cluster id, as in etcd.
+    let restore = |source: &mut Server| {
+        source.kill();
+        std::fs::remove_dir_all(source.data()).unwrap();
+        let mut restore = sternpost("snapshot restore --initial-cluster default=http://localhost:2380");
+        restore.arg(&snapshot).arg("--data-dir").arg(source.data()).run().printed();
+    };
+    restore(&mut source);
+    source.start_again().await;
+    for _ in 0..10 {
+        source.run("lease grant 600").unwrap();
+    }
+    let mut replica = replica_of(&source).await;
+    source.run("put b lost").unwrap();
+    check_equal(&source, &replica).await;
+
+    replica.kill();
+    restore(&mut source);
+    source.start_again().await;
+    run_all(&source, &["put c 1", "put c 2", "put c 3"]);
+    let revision = connect(&source).await.get("c", None).await.unwrap().header().unwrap().revision();
+    source.run(&format!("compact {revision}")).unwrap();
+    replica.spawn();
+    await_output(&replica, "status", "has stopped following").await;
+    assert!(replica.log().contains("a new Raft log"), "{}", replica.log());
+    replica.client_command("get b --consistency=s").run().check(0, "lost");
 }
 
 #[tokio::test]

@@ -20,9 +20,6 @@ const REFUSED: [&str; 6] = [
     "/etcdserverpb.Cluster/MemberUpdate",
     "/etcdserverpb.Cluster/MemberPromote",
 ];
-/// The calls by which an operator learns why a replica is closed.
-const ALWAYS_OPEN: [&str; 3] =
-    ["/etcdserverpb.Maintenance/Status", "/sternpost.v1.Activity/Overview", "/grpc.health.v1.Health/Check"];
 
 #[derive(Debug)]
 struct ReplicaAdmission {
@@ -40,8 +37,9 @@ pub fn admission(logins: Arc<dyn Admission>, replica: Option<&Arc<dyn Replica>>)
 
 impl Admission for ReplicaAdmission {
     fn admit(&self, request: &mut Request<Body>) -> Result<(), Status> {
-        if self.replica.lacks_users() && !ALWAYS_OPEN.contains(&request.uri().path()) {
-            return Err(status::replica_lacks_users());
+        if self.replica.lacks_users() {
+            // The store would refuse each caller too, but without the cause.
+            return Err(status::replica_lacks_users(&self.replica.status().reason));
         }
         self.logins.admit(request)?;
         if REFUSED.contains(&request.uri().path()) {

@@ -38,7 +38,8 @@ pub(crate) struct Feed<'a> {
 impl<'a> Feed<'a> {
     /// Opens the watch at the replica's last revision, and checks that the source has the same changes there.
     ///
-    /// The changes of a compacted revision are incomplete on either side, so the watch then begins behind it.
+    /// The changes of a compacted revision are incomplete on either side, so the watch then begins behind it, and only
+    /// the source's Raft index can tell of a restore.
     pub(crate) async fn resume(
         replica: &'a EtcdReplica,
         source: &'a Source,
@@ -54,6 +55,8 @@ impl<'a> Feed<'a> {
         let responses = source.watch_all(if own.is_empty() { last.next() } else { last }).await?;
         let mut feed = Feed { replica, source, responses, arrived: VecDeque::new(), arrived_bytes: 0 };
         if own.is_empty() {
+            let earlier_lead = replica.file.lock().revision_lead;
+            source.check_same_life(earlier_lead).await?;
             return Ok(feed);
         }
 
@@ -64,7 +67,7 @@ impl<'a> Feed<'a> {
             return Err(gap(last, revision));
         }
         if !changes.into_iter().eq(own.iter().map(|change| SourceChange::from(change.as_ref()))) {
-            return Err(Interruption::Diverged(format!("it has other changes at revision {last}")));
+            return Err(Interruption::diverged(format!("it has other changes at revision {last}")));
         }
         Ok(feed)
     }
@@ -107,7 +110,7 @@ impl<'a> Feed<'a> {
     fn take(&mut self, response: Option<WatchResponse>) -> Result<(), Interruption> {
         let response = response.ok_or_else(|| Interruption::Passing("it has ended the watch".to_owned()))?;
         if response.compact_revision > 0 {
-            return Err(Interruption::CompactedPast);
+            return Err(Interruption::COMPACTED_PAST);
         }
         if response.canceled {
             return Err(Interruption::Passing(format!("it has cancelled the watch: {:?}", response.cancel_reason)));
@@ -157,18 +160,14 @@ impl<'a> Feed<'a> {
                 outcome => failure = failure.or(Some((revision, outcome.err()))),
             }
         }
-        self.replica.applied.send_replace(keyspace.revision());
 
         let next = keyspace.revision().next();
         match failure {
             None => Ok(()),
-            Some((revision, Some(Error::RequestTooLarge { size, .. }))) => Err(Interruption::Passing(format!(
-                "revision {revision} has {}, which is too large; the replica copies anew once etcd has compacted it",
-                text::size::text(size as u64)
-            ))),
+            Some((_, Some(Error::RequestTooLarge { .. }))) => Err(Interruption::TOO_LARGE),
             Some((_, Some(error))) => Err(error.into()),
             Some((revision, None)) if revision != next.0 => Err(gap(next, revision)),
-            Some((revision, None)) => Err(Interruption::Diverged(format!(
+            Some((revision, None)) => Err(Interruption::diverged(format!(
                 "a version triple of revision {revision} differs from the replica's"
             ))),
         }
@@ -184,7 +183,7 @@ enum Gathered {
 
 /// Some versions of etcd lose events. Another watch may have them.
 fn gap(expected: Revision, found: i64) -> Interruption {
-    Interruption::Passing(format!("its watch has revision {found} in place of {expected}"))
+    Interruption::Stuck(format!("its watch has revision {found} in place of {expected}"))
 }
 
 /// The revision of an event, and its change as the first of that revision.

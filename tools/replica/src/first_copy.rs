@@ -1,17 +1,22 @@
 //! Fills an empty data directory from a snapshot of the source, and keeps replicas and other stores apart.
 
 use std::path::Path;
+use std::time::Duration;
 
 use storage::dir::{Contents, Entry, blocks_restore, inspect, locate};
 use storage::fs::{FileSystem, RealFs};
 use storage::{Environment, Error, Options};
-use tracing::info;
+use tokio::time::sleep;
+use tracing::{info, warn};
 
 use crate::blocking;
+use crate::downloads::DownloadTurns;
 use crate::interruption::Interruption;
 use crate::replica_file::ReplicaFile;
 use crate::settings::ReplicaSettings;
-use crate::source::{Download, Source, remove_draft};
+use crate::source::{Download, Purpose, Source, remove_draft};
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) const NO_REPLICA: &str =
     "it holds other data than a replica's; give --replica-of an empty --data-dir of its own";
@@ -25,7 +30,9 @@ pub fn check_no_replica(store_dir: &Path) -> Result<(), String> {
         .to_owned())
 }
 
-/// Makes the first copy, unless the directory has it. It tries each member once. The error is one line.
+/// Makes the first copy, unless the directory has it. Fails with one line if no member offers a snapshot.
+///
+/// After a download has begun, it keeps trying with growing pauses. A supervisor would start it again every second.
 pub async fn prepare_directory(settings: &ReplicaSettings, dir: &Path, options: &Options) -> Result<(), String> {
     let store_dir = locate(&RealFs, dir);
     let has_file = Entry::Replica.path(&store_dir).exists();
@@ -37,28 +44,47 @@ pub async fn prepare_directory(settings: &ReplicaSettings, dir: &Path, options: 
         _ => return Err(NO_REPLICA.to_owned()),
     }
 
-    let mut failures = Vec::new();
-    for url in &settings.urls {
-        match copy(settings, url, dir, options.clone()).await {
-            Ok(()) => return Ok(()),
-            Err(interruption) => failures.push(interruption.at(url)),
+    let mut downloads = DownloadTurns::new(false);
+    loop {
+        let mut failures = Vec::new();
+        for url in &settings.urls {
+            let Err(interruption) = copy(settings, url, dir, options.clone(), &mut downloads).await else {
+                return Ok(());
+            };
+            // A refused login has cost etcd nothing, and the operator must see it.
+            if let Interruption::Denied(_) = interruption {
+                downloads = DownloadTurns::new(false);
+            }
+            failures.push(interruption.at(url));
         }
+
+        let failure = format!("the first copy of etcd has failed: {}", failures.join("; "));
+        if !downloads.has_failed() {
+            return Err(failure);
+        }
+        warn!("{failure}; trying again");
+        sleep(RETRY_INTERVAL).await;
     }
-    Err(format!("the first copy of etcd has failed: {}", failures.join("; ")))
 }
 
-async fn copy(settings: &ReplicaSettings, url: &str, dir: &Path, options: Options) -> Result<(), Interruption> {
+async fn copy(
+    settings: &ReplicaSettings,
+    url: &str,
+    dir: &Path,
+    options: Options,
+    downloads: &mut DownloadTurns,
+) -> Result<(), Interruption> {
     let source = Source::connect(settings, url).await?;
     // A member that is cut off would serve a snapshot too, but no linearizable read.
-    source.revision().await?;
+    let revision_lead = source.revision_lead().await?;
 
     RealFs.create_dir(dir).map_err(|error| Error::io(format!("create {}", dir.display()), &error))?;
     remove_draft(dir)?;
-    let Download { snapshot, path } = source.download(dir).await?;
+    let Download { snapshot, path } = downloads.download(&source, dir, Purpose::Keys).await?;
     // The snapshot stays open, and takes no space once the process ends.
     drop(path);
 
-    let file = ReplicaFile::new(source.cluster_id, settings.certificate.is_some());
+    let file = ReplicaFile::new(source.cluster_id, settings.certificate.is_some(), revision_lead);
     let found = snapshot.info().clone();
     let dir = dir.to_owned();
     blocking(move || snapshot.restore_as_replica(&dir, file.encode().as_bytes(), &options, &Environment::system()))

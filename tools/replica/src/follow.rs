@@ -5,84 +5,68 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use storage::Revision;
-use tokio::time::{sleep, sleep_until};
+use tokio::time::sleep;
 use tracing::{error, info, warn};
 
 use crate::blocking;
+use crate::downloads::DownloadTurns;
 use crate::feed::Feed;
 use crate::interruption::Interruption;
 use crate::replica::{EtcdReplica, Link};
-use crate::source::{Download, Source};
+use crate::replica_file::ReplicaFile;
+use crate::source::Source;
 
-/// The pause before the next attempt grows with the interruption, within these bounds.
+/// The pause before the next attempt doubles within these bounds.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(3);
-/// The same for the pause after a download that has failed or not helped. A snapshot is costly for etcd.
-const DOWNLOAD_PAUSE_MIN: Duration = Duration::from_secs(5);
-const DOWNLOAD_PAUSE_MAX: Duration = Duration::from_secs(600);
-/// A connection that has lasted so long was sound.
-const SOUND_AFTER: Duration = Duration::from_secs(5);
-
-/// Spaces the downloads of snapshots.
-#[derive(Debug)]
-pub(crate) struct DownloadTurns {
-    next: Instant,
-    pause: Duration,
-}
-
-impl DownloadTurns {
-    pub(crate) async fn download(&mut self, replica: &EtcdReplica, source: &Source) -> Result<Download, Interruption> {
-        sleep_until(self.next.into()).await;
-        // This stands if the download is cut off.
-        self.pause = (2 * self.pause).clamp(DOWNLOAD_PAUSE_MIN, DOWNLOAD_PAUSE_MAX);
-        self.next = Instant::now() + self.pause;
-
-        let begun = Instant::now();
-        let download = source.download(&replica.dir).await?;
-        // So etcd spends at most half of its time on snapshots, however often its users change.
-        *self = DownloadTurns { next: Instant::now() + begun.elapsed(), pause: Duration::ZERO };
-        Ok(download)
-    }
-}
+/// The upper bound while the replica is stuck. For each new watch, etcd reads all that the replica lacks.
+const STUCK_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 impl EtcdReplica {
     /// Runs until the replica stops for good, or has fetched a snapshot. `has_copied` says that this start has applied one.
     pub(crate) async fn follow(self: Arc<Self>, has_copied: bool) {
-        let pause = if has_copied { DOWNLOAD_PAUSE_MIN } else { Duration::ZERO };
-        let mut downloads = DownloadTurns { next: Instant::now() + pause, pause };
+        let mut downloads = DownloadTurns::new(has_copied);
         let mut pause = PAUSE_MIN;
         let mut failures = vec![String::new(); self.settings.urls.len()];
+        let mut final_at = None;
 
         for (index, url) in self.settings.urls.iter().enumerate().cycle() {
             let begun = Instant::now();
             let Err(interruption) = self.follow_member(url, &mut downloads).await else { return };
-            if matches!(*self.link.borrow(), Link::Following(_)) {
+            if self.keyspace.server().barrier().is_err() {
+                // The server is ending.
+                return;
+            }
+            let has_caught_up = self.lag.lock().asked > begun;
+            if has_caught_up {
                 failures.iter_mut().for_each(String::clear);
-                if begun.elapsed() > SOUND_AFTER {
-                    pause = PAUSE_MIN;
-                }
+                pause = PAUSE_MIN;
             }
 
             let line = interruption.at(url);
             if let Some(known) = failures.get_mut(index)
                 && *known != line
-                && self.keyspace.server().barrier().is_ok()
             {
                 warn!("the replica does not follow etcd: {line}");
                 known.clone_from(&line);
             }
+            let revision = self.keyspace.revision();
             match interruption {
-                Interruption::Diverged(_) => return self.stop(line).await,
+                // One member may be wrong, or may have compacted during the check. So a second connection must agree.
+                Interruption::Final(_) if final_at.replace(revision) == Some(revision) => return self.stop(line).await,
                 // Another URL, or this one later, may lead to the true source.
                 Interruption::OtherCluster { .. } => drop(self.link.send_replace(Link::Stopped(line))),
                 Interruption::Denied(_) => {
-                    self.record_needs_logins(true).await;
                     self.record_interruption(line);
+                    self.require_logins().await;
                 }
-                Interruption::Passing(_) | Interruption::CompactedPast => self.record_interruption(line),
+                _ => self.record_interruption(line),
             }
+
+            let is_stuck = matches!(interruption, Interruption::Stuck(_));
+            pause = pause.min(if is_stuck { STUCK_PAUSE_MAX } else { PAUSE_MAX });
             sleep(pause).await;
-            pause = (2 * pause).min(PAUSE_MAX);
+            pause *= 2;
         }
     }
 
@@ -94,39 +78,57 @@ impl EtcdReplica {
             return Err(Interruption::OtherCluster { found: source.cluster_id, own });
         }
 
+        let Err(interruption) = self.follow_watch(&source, downloads).await;
+        if !matches!(interruption, Interruption::NeedsSnapshot(_)) {
+            return Err(interruption);
+        }
+        let line = interruption.at(url);
+        warn!(revision = %self.keyspace.revision(), "{line}");
+        self.record_interruption(line);
+        self.fetch_snapshot(&source, downloads).await?;
+        self.link.send_replace(Link::HasSnapshot);
+        Ok(())
+    }
+
+    async fn follow_watch(
+        self: &Arc<Self>,
+        source: &Arc<Source>,
+        downloads: &mut DownloadTurns,
+    ) -> Result<Infallible, Interruption> {
         let revision = self.keyspace.revision();
         let of_source = source.revision().await?;
         if of_source < revision {
-            return Err(Interruption::Diverged(format!("it has gone back from revision {revision} to {of_source}")));
+            return Err(Interruption::diverged(format!("it has gone back from revision {revision} to {of_source}")));
         }
         let compacted = source.compacted_above(self.keyspace.status().compacted).await?;
         if compacted > Some(revision) {
-            let line = Interruption::CompactedPast.at(url);
-            warn!(%revision, "{line}");
-            self.record_interruption(line);
-            self.fetch_snapshot(&source, downloads).await?;
-            self.link.send_replace(Link::HasSnapshot);
-            return Ok(());
+            return Err(Interruption::COMPACTED_PAST);
         }
 
-        let feed = Feed::resume(self, &source, compacted.unwrap_or(Revision(0))).await?;
-        // No change arrives before the users that guard it.
-        let users = self.copy_users(&source, downloads, None).await?;
+        let feed = Feed::resume(self, source, compacted.unwrap_or(Revision(0))).await?;
+        // No change arrives before the users that guard it. A full replica needs the compaction before the feed fails.
+        let users = self.copy_users(source, downloads, None).await?;
+        if let Some(compacted) = compacted {
+            self.compact(compacted).await?;
+        }
+        let revision_lead = source.revision_lead().await?;
         let replica = Arc::clone(self);
         let has_certificate = self.settings.certificate.is_some();
-        blocking(move || replica.change_file(|file| file.needs_certificates = has_certificate)).await?;
+        let remember = move |file: &mut ReplicaFile| {
+            file.needs_certificates = has_certificate;
+            file.revision_lead = revision_lead;
+        };
+        blocking(move || replica.change_file(remember)).await?;
 
         info!(from = source.url, %revision, "following etcd");
-        self.link.send_replace(Link::Following(Arc::clone(&source)));
-        let Err(interruption): Result<Infallible, Interruption> = tokio::select! {
+        self.link.send_replace(Link::Following(Arc::clone(source)));
+        tokio::select! {
             ended = feed.run() => ended,
-            ended = self.measure_lag(&source) => ended,
-            ended = self.follow_compactions(&source) => ended,
-            ended = self.follow_leases(&source) => ended,
-            ended = self.follow_users(&source, downloads, users) => ended,
-            never = self.compare_regularly(&source) => match never {},
-        };
-        Err(interruption)
+            ended = self.measure_lag(source) => ended,
+            ended = self.follow_compactions(source) => ended,
+            ended = self.follow_leases(source) => ended,
+            ended = self.follow_users(source, downloads, users) => ended,
+        }
     }
 
     fn record_interruption(&self, reason: String) {
@@ -134,14 +136,6 @@ impl EtcdReplica {
             let since = if let Link::Interrupted { since, .. } = link { *since } else { Instant::now() };
             *link = Link::Interrupted { since, reason };
         });
-    }
-
-    /// Closes the replica while it has no users, or opens it again.
-    pub(crate) async fn record_needs_logins(self: &Arc<Self>, needs_logins: bool) {
-        let replica = Arc::clone(self);
-        if let Err(error) = blocking(move || replica.change_file(|file| file.needs_logins = needs_logins)).await {
-            error!(%error, "a restart would forget whether etcd needs logins");
-        }
     }
 
     /// Ends the following, also for later starts: once etcd has passed the replica's revision, it may look sound again.

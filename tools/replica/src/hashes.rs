@@ -1,6 +1,6 @@
 //! Compares `HashKV` with the source's. Equal hashes prove equal keys, values, revisions and leases of keys.
 
-use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rpc_services::hash_kv;
@@ -16,9 +16,9 @@ use crate::replica::EtcdReplica;
 use crate::source::Source;
 
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(3600);
-/// The pause after a comparison without a result.
-const RETRY_INTERVAL: Duration = Duration::from_secs(300);
-/// The first comparison waits so long, so that a replica which keeps reconnecting does not keep etcd hashing.
+/// The pause while the replica does not follow.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// The first comparison waits so long, so that a replica which keeps restarting does not keep etcd hashing.
 const FIRST_DELAY: Duration = Duration::from_secs(10);
 /// The most hashes that one comparison asks for, and the pause between them. etcd's hash is in flux while it compacts.
 const ATTEMPTS_MAX: usize = 5;
@@ -34,14 +34,20 @@ pub(crate) struct Comparison {
 }
 
 impl EtcdReplica {
-    pub(crate) async fn compare_regularly(&self, source: &Source) -> Infallible {
+    /// Runs apart from the connection, and repeats no failed attempt early. etcd's member applies no write while it
+    /// hashes, so a long hash may itself end the connection.
+    pub(crate) async fn compare_regularly(self: Arc<Self>) {
+        sleep(FIRST_DELAY).await;
         loop {
-            let age = self.comparison.lock().map_or(COMPARISON_INTERVAL, |last| last.at.elapsed());
-            sleep(COMPARISON_INTERVAL.saturating_sub(age).max(FIRST_DELAY)).await;
-            if let Err(interruption) = self.compare(source).await {
-                warn!("cannot compare hashes with etcd: {}", interruption.at(&source.url));
+            let Ok(source) = self.source().await else {
                 sleep(RETRY_INTERVAL).await;
+                continue;
+            };
+            if let Err(interruption) = self.compare(&source).await {
+                warn!("cannot compare hashes with etcd: {}", interruption.at(&source.url));
             }
+            drop(source);
+            sleep(COMPARISON_INTERVAL).await;
         }
     }
 
@@ -78,7 +84,7 @@ impl EtcdReplica {
             revision => revision,
         });
         let behind = |_| Interruption::Passing(format!("the replica has not reached revision {revision}"));
-        timeout(STALL_TIMEOUT, self.reach(revision)).await.map_err(behind)?;
+        timeout(STALL_TIMEOUT, self.keyspace.server().reach(revision)).await.map_err(behind)?;
 
         let compacted = Revision(theirs.compact_revision);
         if compacted > self.keyspace.status().compacted {

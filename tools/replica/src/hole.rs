@@ -13,21 +13,24 @@ use std::sync::Arc;
 use storage::dir::Entry;
 use storage::fs::{FileSystem, RealFs};
 use storage::{
-    Bytes, Change, ChangeKind, Error, HistoryView, Key, KeyRange, Keyspace, Pending, RangeEnd, Revision, RevisionPair,
-    SnapshotFile, SourceChange, SourceRecord, block_on,
+    Bytes, Change, ChangeKind, Error, HistoryView, Key, KeyRange, KeyValue, Keyspace, LARGE_COMMAND_BYTES_MAX, Pending,
+    RangeEnd, Revision, RevisionPair, SnapshotFile, SourceChange, SourceRecord, block_on,
 };
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::blocking;
+use crate::downloads::DownloadTurns;
 use crate::feed::bytes_of;
-use crate::follow::DownloadTurns;
 use crate::interruption::Interruption;
 use crate::replica::EtcdReplica;
-use crate::source::{Download, Source};
+use crate::source::{Download, Purpose, Source};
 
 /// The limits of the records that are queued in the store together.
 const QUEUED_RECORDS: usize = 4096;
 const QUEUED_BYTES: usize = 16 << 20;
+/// The most bytes that a change takes in a record, beside its key and its value.
+const DELETION_BYTES: usize = 16;
+const PUT_BYTES: usize = 48;
 /// The replica's keys that are read in one step.
 const STEP_KEYS: usize = 4096;
 
@@ -38,24 +41,23 @@ impl EtcdReplica {
         source: &Source,
         downloads: &mut DownloadTurns,
     ) -> Result<(), Interruption> {
-        self.record_needs_logins(source.auth_status().await?.enabled).await;
-        let Download { snapshot, path } = downloads.download(self, source).await?;
-
-        // etcd makes at most one revision of each entry of its Raft log. A restore begins a new log, and may skip revisions.
-        let own = self.keyspace.revision();
-        let new_revisions = snapshot.info().revision.0 - own.0;
-        if new_revisions > source.status().await?.raft_index.try_into().unwrap_or(i64::MAX) {
-            let revision = snapshot.info().revision;
-            return Err(Interruption::Diverged(format!("it has skipped from revision {own} or below to {revision}")));
+        let earlier_lead = self.file.lock().revision_lead;
+        source.check_same_life(earlier_lead).await?;
+        if source.auth_status().await?.enabled {
+            self.require_logins().await;
         }
-        if snapshot.info().compacted <= own {
-            return Err(Interruption::Passing("its snapshot is older than its compaction".to_owned()));
-        }
+        let Download { snapshot, path } = downloads.download(source, &self.dir, Purpose::Keys).await?;
 
         let replica = Arc::clone(self);
         blocking(move || {
-            if !continues(&snapshot, &replica.keyspace.history())? {
-                return Err(Interruption::Diverged(format!("its snapshot contradicts the replica at revision {own}")));
+            let view = replica.keyspace.history();
+            if !continues(&snapshot, &view)? {
+                let sign = format!("its snapshot contradicts the replica at revision {}", view.current());
+                return Err(Interruption::diverged(sign));
+            }
+            if largest_record_bytes(&snapshot, &view)? > LARGE_COMMAND_BYTES_MAX {
+                let limit = text::size::text(LARGE_COMMAND_BYTES_MAX as u64);
+                return Err(Interruption::Final(format!("one revision, or the deletions of a hole, exceed {limit}")));
             }
             let kept = Entry::SourceSnapshot.path(&replica.dir);
             let renamed = path.persist(&kept).map_err(|error| error.error).and_then(|()| RealFs.sync_dir(&replica.dir));
@@ -71,8 +73,15 @@ impl EtcdReplica {
             return Ok(false);
         }
 
-        let applied = SnapshotFile::open(&RealFs, &path, false).and_then(|snapshot| self.bridge_hole(&snapshot));
-        applied.map_err(|error| format!("cannot apply {}: {}", path.display(), Interruption::from(error)))?;
+        let revision = self.keyspace.revision();
+        match SnapshotFile::open(&RealFs, &path, false) {
+            Err(error) if !self.file.lock().holes.iter().any(|(first, last)| (*first..*last).contains(&revision.0)) => {
+                warn!(%error, "discards a snapshot of etcd that cannot be read");
+            }
+            opened => opened
+                .and_then(|snapshot| self.bridge_hole(&snapshot))
+                .map_err(|error| format!("cannot apply {}: {}", path.display(), Interruption::from(error)))?,
+        }
         // If a crash brought the file back, it would replace newer users.
         let removed = RealFs.remove(&path).and_then(|()| RealFs.sync_dir(&self.dir));
         removed.map(|()| true).map_err(|error| format!("cannot remove {}: {error}", path.display()))
@@ -83,12 +92,11 @@ impl EtcdReplica {
         let own = keyspace.revision();
         let last = snapshot.info().compacted;
         let oldest_retained = keyspace.server().uneven_history().oldest_retained();
-        let mut first = own.next();
-        self.change_file(|file| match file.holes.last() {
-            Some((begun, end)) if *end == last.0 => first = Revision(*begun),
-            _ => {
+        // An earlier start may have recorded the hole, and may have applied a part of it.
+        self.change_file(|file| {
+            if own < last && file.holes.last().is_none_or(|(_, end)| *end < last.0) {
                 file.holes.retain(|(_, end)| *end >= oldest_retained.0);
-                file.holes.push((first.0, last.0));
+                file.holes.push((own.next().0, last.0));
             }
         })?;
 
@@ -97,8 +105,7 @@ impl EtcdReplica {
         let leases = snapshot.leases().iter().map(|lease| (lease.id, lease.ttl)).collect();
         server.replicate(SourceRecord::Leases(leases, Vec::new())).wait()?;
 
-        // The first revision of the hole gets the deletions. An earlier start may have applied it already.
-        let deleted = if own < first { deleted_keys(snapshot, &keyspace.history())? } else { Vec::new() };
+        let deleted = deleted_keys(snapshot, &keyspace.history())?;
         let mut copier = Copier {
             keyspace,
             previous: own,
@@ -112,12 +119,12 @@ impl EtcdReplica {
         copier.finish(snapshot.info().revision)?;
         block_on(self.compact(last))?;
 
-        warn!(
-            %first,
-            %last,
-            revision = %keyspace.revision(),
-            "applied a snapshot of etcd; the history has a hole at these revisions, and stays readable before it"
-        );
+        let revision = keyspace.revision();
+        if own < last {
+            warn!(%revision, after = %own, %last, "applied a snapshot of etcd; the history has a hole up to `last`");
+        } else {
+            info!(%revision, "applied a snapshot of etcd");
+        }
         Ok(())
     }
 }
@@ -137,7 +144,11 @@ fn continues(snapshot: &SnapshotFile, view: &HistoryView) -> Result<bool, Error>
 
         let living = view.get(&change.key, RevisionPair::MAX)?.filter(|found| !found.is_deletion());
         if is_later {
-            lacks_key |= living.map(|found| Revision(found.without_value().create_revision)) != created;
+            let own = living.map(|found| found.without_value());
+            let precedes = |own: KeyValue, later: KeyValue| {
+                own.create_revision == later.create_revision && own.version < later.version
+            };
+            lacks_key |= !own.zip(change.key_value()).is_some_and(|(own, later)| precedes(own, later));
         } else if living.map(|found| view.fetch(&found)).transpose()? == change.key_value() {
             differing.remove(change.key.as_ref());
         } else {
@@ -146,6 +157,24 @@ fn continues(snapshot: &SnapshotFile, view: &HistoryView) -> Result<bool, Error>
         Ok(())
     })?;
     Ok(differing.is_empty() && !lacks_key)
+}
+
+/// An upper bound for the largest record that applying the snapshot logs.
+fn largest_record_bytes(snapshot: &SnapshotFile, view: &HistoryView) -> Result<usize, Error> {
+    let mut revision = (Revision(0), 0);
+    let mut largest = 0;
+    snapshot.each_change(|change| {
+        let earlier = if change.at.main == revision.0 { revision.1 } else { 0 };
+        revision = (
+            change.at.main,
+            earlier + bytes_of(&(&change).into()) + if change.is_tombstone() { DELETION_BYTES } else { PUT_BYTES },
+        );
+        if change.at.main > view.current() {
+            largest = largest.max(revision.1);
+        }
+        Ok(())
+    })?;
+    Ok(largest + deleted_keys(snapshot, view)?.iter().map(|key| key.len() + DELETION_BYTES).sum::<usize>())
 }
 
 /// The replica's keys whose deletion the source has compacted. A key that was created again has another create revision.

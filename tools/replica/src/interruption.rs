@@ -11,23 +11,30 @@ pub(crate) enum Interruption {
     /// The same or another member may do later.
     #[error("{0}")]
     Passing(String),
+    /// The next watch is likely to fail at the same revision, after etcd has read all that follows it.
+    #[error("{0}")]
+    Stuck(String),
     /// The source has authentication, and the replica no login that it accepts.
     #[error("{0}; give --replica-user-file, with a user who has the role root")]
     Denied(String),
-    /// The source has compacted revisions that the replica lacks.
-    #[error("etcd has compacted revisions that the replica lacks, so it copies a new snapshot")]
-    CompactedPast,
+    /// No watch can bring the replica further, for this reason.
+    #[error("{0}, so it copies a new snapshot")]
+    NeedsSnapshot(&'static str),
     #[error("it is cluster {found:x}, and the replica has the data of {own:x}")]
     OtherCluster { found: u64, own: u64 },
-    /// The source's history is no longer the replica's.
-    #[error("{0}, so etcd was restored or replaced, or one of the two is corrupt")]
-    Diverged(String),
+    /// The replica cannot follow this source any more.
+    #[error("{0}")]
+    Final(String),
 }
 
 impl From<Status> for Interruption {
     fn from(refusal: Status) -> Interruption {
         if std::error::Error::source(&refusal).is_some() {
             return Interruption::Passing(format!("the connection broke ({})", innermost(&refusal)));
+        }
+
+        if status::exceeds_own_limit(&refusal) {
+            return Interruption::TOO_LARGE;
         }
 
         let is_denied = status::denial_before_call(&refusal).is_some_and(|denial| denial != Denial::Token);
@@ -38,7 +45,7 @@ impl From<Status> for Interruption {
 
 impl From<storage::Error> for Interruption {
     fn from(error: storage::Error) -> Interruption {
-        Interruption::Passing(match error {
+        Interruption::Stuck(match error {
             storage::Error::NoSpace => {
                 "the replica is full; free its volume, or raise its --quota-backend-bytes".to_owned()
             }
@@ -48,6 +55,15 @@ impl From<storage::Error> for Interruption {
 }
 
 impl Interruption {
+    pub(crate) const COMPACTED_PAST: Interruption =
+        Interruption::NeedsSnapshot("etcd has compacted revisions that the replica lacks");
+    pub(crate) const TOO_LARGE: Interruption = Interruption::NeedsSnapshot("a message of etcd's watch is too large");
+
+    /// The source's history is no longer the replica's.
+    pub(crate) fn diverged(sign: impl std::fmt::Display) -> Interruption {
+        Interruption::Final(format!("{sign}, so etcd was restored or replaced, or one of the two is corrupt"))
+    }
+
     /// The line with the member's URL.
     pub(crate) fn at(&self, url: &str) -> String {
         let line = self.to_string();

@@ -12,6 +12,7 @@
 //! | `polls.rs` | copies what no watch tells: compactions, leases, users and roles |
 //! | `hashes.rs` | compares `HashKV` |
 //! | `hole.rs` | applies a new snapshot, after the source has compacted revisions that the replica lacks |
+//! | `downloads.rs` | spaces the downloads of snapshots |
 //! | `admission.rs` | refuses the calls that a replica must not serve |
 //! | `replica_file.rs` | what outlasts a restart |
 //!
@@ -20,6 +21,7 @@
 //! The crate is internal to Sternpost, and has no stable API.
 
 mod admission;
+mod downloads;
 mod feed;
 mod first_copy;
 mod follow;

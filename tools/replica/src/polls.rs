@@ -4,19 +4,19 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use storage::access::Access;
 use storage::{Error, LeaseId, Revision, SourceRecord, ToTheEnd};
 use tokio::time::{sleep, timeout};
-use tracing::info;
+use tracing::{error, info, warn};
 
 use crate::blocking;
-use crate::follow::DownloadTurns;
+use crate::downloads::DownloadTurns;
 use crate::interruption::Interruption;
 use crate::replica::{EtcdReplica, Lag};
-use crate::source::Source;
+use crate::source::{Purpose, Source};
 
 /// How often the source is asked for its revision and its compacted revision.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,10 +42,11 @@ impl EtcdReplica {
                 return Err(Interruption::Passing(format!("it answers with revision {revision}, below {own}")));
             }
 
-            let mut applied = self.applied.subscribe();
-            while *applied.borrow_and_update() < revision {
-                let silent = |_| Interruption::Passing(format!("its watch does not deliver revision {revision}"));
-                drop(timeout(STALL_TIMEOUT, applied.changed()).await.map_err(silent)?);
+            while let own = self.keyspace.revision()
+                && own < revision
+            {
+                let silent = |_| Interruption::Stuck(format!("its watch does not deliver revision {}", own.next()));
+                timeout(STALL_TIMEOUT, self.keyspace.server().reach(own.next())).await.map_err(silent)?;
             }
             *self.lag.lock() = Lag { asked, took: asked.elapsed() };
             sleep(POLL_INTERVAL).await;
@@ -55,7 +56,7 @@ impl EtcdReplica {
     pub(crate) async fn follow_compactions(&self, source: &Source) -> Result<Infallible, Interruption> {
         loop {
             if let Some(compacted) = source.compacted_above(self.keyspace.status().compacted).await? {
-                self.reach(compacted).await;
+                self.keyspace.server().reach(compacted).await;
                 self.compact(compacted).await?;
             }
             sleep(POLL_INTERVAL).await;
@@ -107,7 +108,7 @@ impl EtcdReplica {
     }
 
     pub(crate) async fn follow_users(
-        self: &Arc<Self>,
+        &self,
         source: &Source,
         downloads: &mut DownloadTurns,
         mut known: AuthState,
@@ -118,27 +119,43 @@ impl EtcdReplica {
         }
     }
 
+    /// Turns authentication on, if it is off. Until the users arrive, nobody can log in, and open watches end.
+    pub(crate) async fn require_logins(&self) {
+        if self.keyspace.server().access().is_enabled() {
+            return;
+        }
+
+        let nobody = Access::new(true, 0, [], []);
+        match self.keyspace.server().replicate(SourceRecord::Access((&nobody).into())).await {
+            Ok(_) => warn!("etcd needs a login, so the replica serves nobody until it has etcd's users"),
+            Err(error) => error!(%error, "etcd needs a login, but the replica cannot turn its authentication on"),
+        }
+    }
+
     /// Copies users and roles if they have changed. Only a snapshot has the hashes of their passwords.
     ///
     /// `known` is the last result at this member. With it, a member whose snapshot contradicts its answer is asked for
     /// only one.
     pub(crate) async fn copy_users(
-        self: &Arc<Self>,
+        &self,
         source: &Source,
         downloads: &mut DownloadTurns,
         known: Option<AuthState>,
     ) -> Result<AuthState, Interruption> {
         let answer = source.auth_status().await?;
         let state = (answer.enabled, answer.auth_revision.max(1));
-        self.record_needs_logins(answer.enabled).await;
+        if answer.enabled {
+            self.require_logins().await;
+        }
         let own = self.keyspace.server().access();
         if state == (own.is_enabled(), own.revision()) || Some(state) == known {
             return Ok(state);
         }
 
-        let download = downloads.download(self, source).await?;
+        let download = downloads.download(source, &self.dir, Purpose::Users).await?;
         let access = download.snapshot.access();
         self.keyspace.server().replicate(SourceRecord::Access(access.into())).await?;
+        downloads.succeed();
         info!(authentication = access.is_enabled(), users = access.users().count(), "copied etcd's users and roles");
         Ok(state)
     }

@@ -10,7 +10,7 @@ use rpc_wire::pb::etcdserverpb::{LeaseLeasesResponse, LeaseTimeToLiveResponse};
 use rpc_wire::pb::sternpost::v1 as pb;
 use rpc_wire::pb::sternpost::v1::replica::{Hashes, State};
 use rpc_wire::status;
-use storage::{Error, Keyspace, LARGE_COMMAND_BYTES_MAX, LeaseId, Revision};
+use storage::{Error, Keyspace, LARGE_COMMAND_BYTES_MAX, LeaseId};
 use tokio::sync::watch;
 use tokio::time::{timeout, timeout_at};
 use tonic::Status;
@@ -35,8 +35,6 @@ pub struct EtcdReplica {
     /// What the file `replica` has, or is about to get.
     pub(crate) file: Mutex<ReplicaFile>,
     pub(crate) link: watch::Sender<Link>,
-    /// The keyspace's revision, as of the last batch.
-    pub(crate) applied: watch::Sender<Revision>,
     pub(crate) lag: Mutex<Lag>,
     pub(crate) comparison: Mutex<Option<Comparison>>,
     /// Held during a comparison, so that the source computes one hash at a time.
@@ -90,7 +88,6 @@ impl EtcdReplica {
             keyspace: keyspace.clone(),
             file: Mutex::new(file),
             link: watch::Sender::new(link),
-            applied: watch::Sender::new(Revision(0)),
             lag: Mutex::new(Lag { asked: now, took: age_of_last_change(keyspace) }),
             comparison: Mutex::default(),
             comparing: tokio::sync::Mutex::default(),
@@ -98,10 +95,10 @@ impl EtcdReplica {
 
         let own = Arc::clone(&replica);
         let has_copied = blocking(move || own.apply_snapshot()).await?;
-        replica.applied.send_replace(keyspace.revision());
         if replica.file.lock().stopped.is_none() {
             let mut link = replica.link.subscribe();
             tokio::spawn(Arc::clone(&replica).follow(has_copied));
+            tokio::spawn(Arc::clone(&replica).compare_regularly());
             // Otherwise the first `status` after a sound start would find a problem.
             drop(timeout(FAILOVER_TIMEOUT, link.changed()).await);
         }
@@ -123,13 +120,8 @@ impl EtcdReplica {
         if after == before { Ok(()) } else { after.write(&self.dir) }
     }
 
-    /// Waits until the keyspace has a revision.
-    pub(crate) async fn reach(&self, revision: Revision) {
-        drop(self.applied.subscribe().wait_for(|applied| *applied >= revision).await);
-    }
-
     /// The member that the replica follows. Shortly after an interruption, it waits for the next one.
-    async fn source(&self) -> Result<Arc<Source>, Status> {
+    pub(crate) async fn source(&self) -> Result<Arc<Source>, Status> {
         let mut link = self.link.subscribe();
         loop {
             let now = link.borrow_and_update().clone();
@@ -195,7 +187,8 @@ impl Replica for EtcdReplica {
     }
 
     fn lacks_users(&self) -> bool {
-        self.file.lock().needs_logins && !self.keyspace.server().access().is_enabled()
+        let access = self.keyspace.server().access();
+        access.is_enabled() && access.users().next().is_none()
     }
 
     async fn barrier(&self) -> Result<(), Status> {
@@ -206,7 +199,7 @@ impl Replica for EtcdReplica {
             if revision < own {
                 return Err(status::without_source(format!("it has gone back to revision {revision}")));
             }
-            self.reach(revision).await;
+            self.keyspace.server().reach(revision).await;
             Ok(())
         };
         let late = |_| status::without_source(format!("it has not caught up within {} s", CALL_TIMEOUT.as_secs()));

@@ -17,8 +17,8 @@ pub(crate) struct ReplicaFile {
     pub(crate) cluster_id: u64,
     /// The last connection to the source had a client certificate.
     pub(crate) needs_certificates: bool,
-    /// The source has turned authentication on. That closes the replica while it has none itself.
-    pub(crate) needs_logins: bool,
+    /// The source's revision minus its Raft index, at most; see `Source::check_same_life`.
+    pub(crate) revision_lead: i64,
     /// The first and the last revision of each hole, oldest first.
     pub(crate) holes: Vec<(i64, i64)>,
     /// Why the replica follows no more.
@@ -26,15 +26,8 @@ pub(crate) struct ReplicaFile {
 }
 
 impl ReplicaFile {
-    pub(crate) fn new(cluster_id: u64, needs_certificates: bool) -> ReplicaFile {
-        ReplicaFile {
-            format: FORMAT,
-            cluster_id,
-            needs_certificates,
-            needs_logins: false,
-            holes: Vec::new(),
-            stopped: None,
-        }
+    pub(crate) fn new(cluster_id: u64, needs_certificates: bool, revision_lead: i64) -> ReplicaFile {
+        ReplicaFile { format: FORMAT, cluster_id, needs_certificates, revision_lead, holes: Vec::new(), stopped: None }
     }
 
     /// The error is one line.
@@ -75,14 +68,14 @@ impl ReplicaFile {
 mod tests {
     use super::*;
 
-    const SAMPLE: &str = r#"{"format":1,"cluster_id":14841639068965178418,"needs_certificates":true,"needs_logins":false,"holes":[[8,20]],"stopped":"why"}"#;
+    const SAMPLE: &str = r#"{"format":1,"cluster_id":14841639068965178418,"needs_certificates":true,"revision_lead":-3,"holes":[[8,20]],"stopped":"why"}"#;
 
     #[test]
     fn format_1_keeps_its_bytes_and_a_newer_one_is_refused_by_its_number() {
         let file = ReplicaFile {
             holes: vec![(8, 20)],
             stopped: Some("why".into()),
-            ..ReplicaFile::new(0xcdf8_1819_4e3a_8c32, true)
+            ..ReplicaFile::new(0xcdf8_1819_4e3a_8c32, true, -3)
         };
         assert_eq!(ReplicaFile::decode(SAMPLE.as_bytes()).as_ref(), Ok(&file));
         assert_eq!(file.encode().trim_end(), SAMPLE);

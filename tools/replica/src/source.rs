@@ -31,6 +31,8 @@ pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const LONG_TIMEOUT: Duration = Duration::from_secs(300);
 /// The oldest etcd that tells when its users change.
 const VERSION_MIN: [u64; 2] = [3, 5];
+/// etcd sends up to 1,000 revisions in one message. The store takes a revision of 192 MiB.
+const MESSAGE_BYTES_MAX: usize = 256 << 20;
 /// What a download leaves free, in bytes. etcd may be on the same volume.
 const VOLUME_RESERVE: u64 = 256 << 20;
 /// A download writes this many bytes at a time.
@@ -53,6 +55,13 @@ pub(crate) struct Download {
     pub(crate) path: TempPath,
 }
 
+/// What the replica takes from a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Keys,
+    Users,
+}
+
 impl std::fmt::Debug for Source {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.url)
@@ -61,9 +70,11 @@ impl std::fmt::Debug for Source {
 
 impl Source {
     pub(crate) async fn connect(settings: &ReplicaSettings, url: &str) -> Result<Source, Interruption> {
-        let target = settings.target(url).map_err(Interruption::Passing)?;
+        let mut target = settings.target(url).map_err(Interruption::Passing)?;
+        target.never_reconnect();
         let answer = target.probe(CALL_TIMEOUT).await.map_err(Interruption::Passing)?;
         let mut client = ApiClient::new(answer.channel);
+        client.limit_replies(MESSAGE_BYTES_MAX);
         if let Some(login) = settings.login().map_err(Interruption::Passing)? {
             within(CALL_TIMEOUT, client.log_in(login)).await?;
         }
@@ -87,7 +98,7 @@ impl Source {
         within(CALL_TIMEOUT, self.client.call(path, request)).await
     }
 
-    pub(crate) async fn status(&self) -> Result<pb::StatusResponse, Status> {
+    async fn status(&self) -> Result<pb::StatusResponse, Status> {
         self.call("/etcdserverpb.Maintenance/Status", pb::StatusRequest {}).await
     }
 
@@ -108,12 +119,26 @@ impl Source {
 
         let asked = Instant::now();
         let header = self.count_one_key(0).await?.header.unwrap_or_default();
-        // A connection that broke is made again without notice.
-        if header.cluster_id != self.cluster_id {
-            return Err(status::without_source("another cluster answers at its URL"));
-        }
         *confirmed = Some((asked, Revision(header.revision)));
         Ok(Revision(header.revision))
+    }
+
+    /// The source's revision minus its Raft index, or more.
+    pub(crate) async fn revision_lead(&self) -> Result<i64, Status> {
+        let index = self.status().await?.raft_applied_index;
+        Ok(self.revision().await?.0.saturating_sub_unsigned(index))
+    }
+
+    /// Fails if the source was restored from a snapshot since it had this `revision_lead`.
+    ///
+    /// etcd makes at most one revision of each entry of its Raft log, so the lead never rises. A restore keeps the
+    /// revision or raises it, and begins a new log.
+    pub(crate) async fn check_same_life(&self, earlier_lead: i64) -> Result<(), Interruption> {
+        let revision = self.revision().await?;
+        if revision.0.saturating_sub_unsigned(self.status().await?.raft_index) > earlier_lead {
+            return Err(Interruption::diverged(format!("it has begun a new Raft log, and is at revision {revision}")));
+        }
+        Ok(())
     }
 
     /// The source's compacted revision, if that is above `known`. The source must have reached `known`.
@@ -163,21 +188,25 @@ impl Source {
         within(LONG_TIMEOUT, self.client.call("/etcdserverpb.Maintenance/HashKV", pb::HashKvRequest::default())).await
     }
 
+    /// Fails unless the volume has space for a snapshot, and for what the replica takes from it.
+    pub(crate) async fn check_space(&self, dir: &Path, purpose: Purpose) -> Result<(), Interruption> {
+        let status = self.status().await?;
+        let copied = if purpose == Purpose::Keys { status.db_size_in_use } else { 0 };
+        let needed = status.db_size.unsigned_abs() + copied.unsigned_abs() + VOLUME_RESERVE;
+        let volume = RealFs.volume(dir).map_err(|error| Error::io(format!("look at {}", dir.display()), &error))?;
+        if volume.free >= needed {
+            return Ok(());
+        }
+
+        let [needed, free] = [needed, volume.free].map(text::size::text);
+        Err(Interruption::Passing(format!("a snapshot needs {needed} in {}, and {free} are free", dir.display())))
+    }
+
     /// Fetches a snapshot into the data directory, and checks its hash.
     pub(crate) async fn download(&self, dir: &Path) -> Result<Download, Interruption> {
         let path = Entry::SourceSnapshotDraft.path(dir);
         let failed = |error| Error::io(format!("write {}", path.display()), &error);
-        let bytes = self.status().await?.db_size.unsigned_abs();
-        let free = RealFs.volume(dir).map_err(failed)?.free;
-        if free < bytes + VOLUME_RESERVE {
-            let [needed, free] = [bytes + VOLUME_RESERVE, free].map(text::size::text);
-            return Err(Interruption::Passing(format!(
-                "a snapshot needs {needed} in {}, and {free} are free",
-                dir.display()
-            )));
-        }
-
-        info!(from = self.url, bytes, "fetching a snapshot of etcd");
+        info!(from = self.url, "fetching a snapshot of etcd");
         let file = RealFs.open(&path, OpenMode::CreateNew).map_err(failed)?;
         let draft = TempPath::try_from_path(&path).map_err(failed)?;
         let call = self.client.etcd_stream("/etcdserverpb.Maintenance/Snapshot", pb::SnapshotRequest {});

@@ -46,6 +46,7 @@ use rpc_net::audit::{AuditRecorder, CallFacts};
 use rpc_net::meters::log_too_large;
 use rpc_state::metrics::Timed;
 use rpc_wire::convert::Envelope;
+use rpc_wire::pb::sternpost::v1::replica::State;
 use rpc_wire::status;
 use storage::access::{Caller, Judged, Rights};
 use tonic::{Request, Status};
@@ -74,7 +75,7 @@ pub(crate) struct Duties {
     /// The size to compare with `--max-request-bytes`.
     request_bytes: Option<usize>,
     needs_barrier: bool,
-    /// A replica answers although it has not reached its source, unless the client asks for a leader.
+    /// A replica answers although it does not follow its source, unless the client asks for a leader.
     outlasts_source: bool,
     timed: Option<Timed>,
 }
@@ -130,7 +131,7 @@ impl Context {
         let caller = caller(&request);
         let notes = AuditRecorder::of(&request);
         let has_caught_up = MemberAdmission::has_caught_up(request.extensions());
-        let may_be_stale = self.replica().is_some() && !MemberAdmission::needs_leader(request.metadata().as_ref());
+        let takes_stale = self.replica().is_some() && !MemberAdmission::needs_leader(request.metadata().as_ref());
         let (request, duties) = R::convert(request, &self.config)?;
         notes.add(|facts| R::audit(&request, facts));
 
@@ -142,9 +143,12 @@ impl Context {
         if duties.needs_barrier
             && !has_caught_up
             && let Err(refusal) = self.barrier().await
-            && !(duties.outlasts_source && may_be_stale)
         {
-            return Err(refusal);
+            let lacks_source =
+                self.config.state.replica_status().is_some_and(|replica| replica.state() != State::Following);
+            if !(duties.outlasts_source && takes_stale && lacks_source) {
+                return Err(refusal);
+            }
         }
 
         Ok((Call { context: Arc::clone(self), caller, notes, timed: duties.timed }, request))

@@ -18,7 +18,8 @@ pub(super) fn of(replica: &Replica) -> Vec<HealthProblem> {
         State::Stopped => problems.push(HealthProblem::grave(
             "the replica has stopped following etcd",
             format!(
-                "The cause: {reason}. Nothing was deleted, and it may have the only copy of writes that etcd has lost. \
+                "The cause: {reason}. Its keys and users no longer change, and it may have the only copy of writes that \
+                 etcd has lost. \
                  `sternpost history` lists them. `sternpost dump PREFIX --at {}` prints the keys, for a load into etcd. \
                  {BEGIN_ANEW}",
                 replica.revision

@@ -193,11 +193,11 @@ pub fn without_source(why: impl Display) -> Status {
 }
 
 /// Any call at a replica that has no users yet, although its source has.
-pub fn replica_lacks_users() -> Status {
-    Status::failed_precondition(
-        "sternpost: etcd now needs a login, so this replica is closed until it has etcd's users; `sternpost status` \
-         shows what it waits for",
-    )
+pub fn replica_lacks_users(why: &str) -> Status {
+    let why = if why.is_empty() { "it is copying them" } else { why };
+    Status::failed_precondition(format!(
+        "sternpost: etcd now needs a login, so this replica is closed until it has etcd's users: {why}"
+    ))
 }
 
 /// A request to compare hashes at a server that has no source.

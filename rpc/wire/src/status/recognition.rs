@@ -47,8 +47,12 @@ pub fn is_request_too_large(status: &Status) -> bool {
 
 /// True if a reply exceeds the client's own limit, or what the server can send.
 pub fn is_reply_too_large(status: &Status) -> bool {
-    status.code() == Code::ResourceExhausted
-        || status.code() == Code::OutOfRange && status.message().contains("message length too large")
+    status.code() == Code::ResourceExhausted || exceeds_own_limit(status)
+}
+
+/// True if a reply exceeds the client's own limit.
+pub fn exceeds_own_limit(status: &Status) -> bool {
+    status.code() == Code::OutOfRange && status.message().contains("message length too large")
 }
 
 /// True if a write that failed so may still have been applied.

@@ -15,6 +15,14 @@ impl ServerHandle<'_> {
         self.0.inner.is_replica
     }
 
+    /// Resolves when reads see this revision, and never if the keyspace ends before that.
+    pub async fn reach(self, revision: Revision) {
+        self.0.inner.hub.wait_for(revision).await;
+        if self.0.revision() < revision {
+            std::future::pending().await
+        }
+    }
+
     /// True if the store has this lease.
     pub fn has_lease(self, id: LeaseId) -> bool {
         let shared = &self.0.inner.shared;

@@ -40,6 +40,7 @@ use crate::model::request::{AlarmKind, KeyRange};
 use crate::model::types::{Digest, LeaseId, MemberId, Position, Revision, RevisionPair};
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::deferred_reads::{DeferredRead, DeferredReads};
+use crate::mvcc::apply::replica::SourceRecord;
 use crate::mvcc::apply::time::ClockCorrection;
 use crate::mvcc::read::Sources;
 use crate::mvcc::read::range::RangeReader;
@@ -404,7 +405,7 @@ impl State {
                 | Command::LeaseCheckpoint { .. }
                 | Command::TimeTick
                 | Command::CorrectTime(_)
-        );
+        ) || matches!(command, Command::Replicate(record) if matches!(**record, SourceRecord::Access(_)));
 
         if !exempt && raised(AlarmKind::Corrupt) {
             return Err(Error::CorruptAlarm);

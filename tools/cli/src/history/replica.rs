@@ -1,6 +1,6 @@
 //! The commands on kept history at a replica: they say what it lacks, and an undo writes to its etcd.
 
-use rpc_wire::pb::etcdserverpb::{MemberListRequest, MemberListResponse};
+use rpc_wire::pb::etcdserverpb::{MemberListRequest, MemberListResponse, TxnRequest, TxnResponse};
 use tools_history_client::pb;
 use tools_history_client::pb::replica::State;
 
@@ -27,8 +27,7 @@ impl HistoryRequest<'_> {
         }
         self.note_holes(client, &replica.holes).await;
         if self.writes {
-            let urls = if self.write_to.is_empty() { &replica.urls } else { self.write_to };
-            let source = connect_to_source(client, urls, replica.cluster_id).await.map_err(|why| {
+            let source = connect_to_source(client, &replica, self.write_to).await.map_err(|why| {
                 format!(
                     "an undo at a replica writes to its etcd, with your credentials; --write-to names other URLs: {why}"
                 )
@@ -60,8 +59,27 @@ impl HistoryRequest<'_> {
 }
 
 /// Connects to the etcd that `replica` follows, and to no other.
-async fn connect_to_source(replica: &Client, urls: &[String], cluster_id: u64) -> Result<Client, CommandError> {
-    let source = Client::connect(&replica.connection().at(urls)).await?;
+async fn connect_to_source(
+    replica: &Client,
+    status: &pb::Replica,
+    write_to: &[String],
+) -> Result<Client, CommandError> {
+    let cluster_id = status.cluster_id;
+    let connection = replica.connection().at(if write_to.is_empty() { &status.urls } else { write_to });
+    if write_to.is_empty() {
+        // A login would go there before any check.
+        for own in replica.connection().at(&[replica.name().to_owned()]).targets()? {
+            for target in connection.targets()? {
+                if target.is_local() && !own.is_local() {
+                    return Err(format!("{} is an address on the replica's machine", target.name).into());
+                }
+                if own.is_encrypted() && !target.is_encrypted() {
+                    return Err(format!("{} has no TLS", target.name).into());
+                }
+            }
+        }
+    }
+    let source = Client::connect(&connection).await?;
 
     // Clusters with the same names and peer URLs have the same id, as all with etcd's defaults do. So the revision must
     // fit too: the replica confirms its own with the true source, before and after.
@@ -82,6 +100,9 @@ async fn connect_to_source(replica: &Client, urls: &[String], cluster_id: u64) -
 async fn confirmed_state(client: &Client) -> Result<(u64, i64), CommandError> {
     let barrier = client.ask("/etcdserverpb.Cluster/MemberList", MemberListRequest { linearizable: true }).await;
     let _: MemberListResponse = barrier.map_err(|refusal| client.explain(refusal))?;
-    let header = client.status().await.map_err(|refusal| client.explain(refusal))?.header.unwrap_or_default();
+    // In some versions of etcd, only `root` may call `Status`.
+    let empty = client.ask("/etcdserverpb.KV/Txn", TxnRequest::default()).await;
+    let TxnResponse { header, .. } = empty.map_err(|refusal| client.explain(refusal))?;
+    let header = header.unwrap_or_default();
     Ok((header.cluster_id, header.revision))
 }

@@ -161,11 +161,8 @@ unconverted_requests! {
     ObserveRequest => |observe| { duties: recipe_duties(&observe.0), count: no_keys, audit: no_details }
 
     // Sternpost's own services
-    sternpost::LevelRequest | sternpost::UploadNowRequest => |_| {
-        duties: Duties::read_for_recovery(),
-        count: no_keys,
-        audit: no_details,
-    }
+    sternpost::LevelRequest => |_| { duties: Duties::read_for_recovery(), count: no_keys, audit: no_details }
+    sternpost::UploadNowRequest => |_| { duties: Duties::linearizable_read(), count: no_keys, audit: no_details }
     sternpost::TopRequest | sternpost::OverviewRequest => |_| {
         duties: Duties::none(),
         count: no_keys,

@@ -5,6 +5,7 @@ mod starting_member;
 
 use std::future::{pending, poll_fn};
 use std::io::{self, ErrorKind};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -115,6 +116,7 @@ pub struct Target {
     trust: Trust,
     /// Until then, a refused connection and a starting member are tried again.
     start_deadline: Instant,
+    reconnects: bool,
 }
 
 /// The first HTTP response, and the connection on which it arrived.
@@ -174,12 +176,18 @@ impl Target {
             tls,
             trust: trust.clone(),
             start_deadline: Instant::now(),
+            reconnects: true,
         })
     }
 
     /// Makes the target retry a refused connection, and a starting member, until `timeout` has passed.
     pub fn wait_for_start(&mut self, timeout: Duration) {
         self.start_deadline = Instant::now() + timeout;
+    }
+
+    /// Makes all calls fail once the connection has broken. Otherwise another server could answer them unnoticed.
+    pub fn never_reconnect(&mut self) {
+        self.reconnects = false;
     }
 
     /// Connects and sends an HTTP GET for `path`. Any answer shows that the server has accepted us.
@@ -210,6 +218,17 @@ impl Target {
     pub fn address(&self) -> Option<(&str, u16)> {
         let host = self.uri.host()?.trim_matches(['[', ']']);
         self.socket.is_none().then_some((host, self.uri.port_u16().unwrap_or(DEFAULT_PORT)))
+    }
+
+    /// True if the endpoint means the caller's own machine, whichever that is.
+    pub fn is_local(&self) -> bool {
+        self.address()
+            .is_none_or(|(host, _)| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()))
+    }
+
+    /// True if the connection has TLS.
+    pub fn is_encrypted(&self) -> bool {
+        self.tls.is_some()
     }
 
     fn no_grpc(&self) -> String {
@@ -272,9 +291,16 @@ impl Target {
 
     async fn channel(&self, timeout: Duration) -> Result<Channel, tonic::transport::Error> {
         let target = self.clone();
+        let mut may_connect = true;
         let connector = tower::service_fn(move |_: Uri| {
             let target = target.clone();
-            async move { target.open(HTTP2).await.map(TokioIo::new).map_err(BoxError::from) }
+            let connects = std::mem::replace(&mut may_connect, target.reconnects);
+            async move {
+                if !connects {
+                    return Err(BoxError::from(io::Error::from(ErrorKind::NotConnected)));
+                }
+                target.open(HTTP2).await.map(TokioIo::new).map_err(BoxError::from)
+            }
         });
         let endpoint = Endpoint::from(self.uri.clone()).connect_timeout(PING_TIMEOUT.max(timeout));
         let endpoint = endpoint.http2_keep_alive_interval(PING_TIMEOUT).keep_alive_timeout(PING_TIMEOUT);
