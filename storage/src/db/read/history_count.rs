@@ -112,7 +112,12 @@ impl KeptHistoryCounter {
         self.stretch.changes += 1;
 
         let ended = match replaced {
-            Replaced::Unknown => lookup.and_then(|found| db.ended_by(oldest_by_key, key, at, found)),
+            // The previous stretch has counted what its last revision ends, so those values are not read again.
+            Replaced::Unknown => lookup.and_then(|found| {
+                let is_new = at.main > self.stretch.behind;
+                let found = found.map(|(change, previous)| (change, if is_new { previous } else { None }));
+                db.ended_by(oldest_by_key, key, at, found)
+            }),
             Replaced::Value(len) if at.main > oldest_by_key.complete_from(key) => {
                 Ok((KeptBytes { replaced: version_bytes(key, len), deleted: 0 }, 0))
             }

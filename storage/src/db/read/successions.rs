@@ -3,6 +3,9 @@
 //! Changes that follow each other lie anywhere in `index`. So a batch of them is sorted by key, and one cursor finds
 //! them all. A cursor may meet a corrupt page that its key does not need. Whatever it does not find is therefore looked
 //! up alone, which decides.
+//!
+//! A range is deleted in key order, but its values lie in revision order. So the deletions of one revision are visited
+//! in the order of the versions that they end, and a visitor that reads those values reads each page once.
 
 use std::cmp::Reverse;
 use std::ops::Bound;
@@ -10,7 +13,7 @@ use std::ops::Bound;
 use super::scan::ScannedRows;
 use crate::db::schema::layout::{self, VersionAt};
 use crate::db::schema::row_cursor::RowCursor;
-use crate::db::{DbReader, Version};
+use crate::db::{DbReader, IndexValue, Version};
 use crate::model::error::Error;
 use crate::model::types::RevisionPair;
 
@@ -18,6 +21,9 @@ use crate::model::types::RevisionPair;
 /// when the visitor reads the values.
 const BATCH_CHANGES: usize = 4096;
 const BATCH_BYTES: u64 = 2 << 20;
+/// The same for a batch that has only deletions of one revision. The more it sorts, the more values share a page.
+const BATCH_DELETIONS: usize = 128 << 10;
+const BATCH_DELETION_BYTES: u64 = 16 << 20;
 
 /// A version that a walk has read from `changes`.
 #[derive(Debug)]
@@ -25,6 +31,13 @@ pub(crate) struct Visit {
     pub(crate) at: RevisionPair,
     pub(crate) key: Vec<u8>,
     pub(crate) tombstone: bool,
+}
+
+impl Visit {
+    /// True for two deletions of one revision.
+    fn is_deleted_with(&self, other: &Visit) -> bool {
+        self.tombstone && other.tombstone && self.at.main == other.at.main
+    }
 }
 
 /// A version, and the stored one before it unless the key is created there.
@@ -79,7 +92,8 @@ impl DbReader {
         AscendingReader { db: self, cursors: self.index_tables().map(|table| RowCursor::new(table, "index")).collect() }
     }
 
-    /// Like `each_in_order`, oldest first. `visit` also gets the lookup of each `wanted` change, and `None` for others.
+    /// Like `each_in_order`, oldest first, except among consecutive deletions of one revision. `visit` also gets the
+    /// lookup of each `wanted` change, and `None` for others.
     pub(crate) fn each_succession(
         &self,
         (mut from, upto): (Bound<RevisionPair>, Bound<RevisionPair>),
@@ -87,18 +101,33 @@ impl DbReader {
         visit: &mut dyn FnMut(Visit, Lookup) -> bool,
     ) -> Result<bool, Error> {
         loop {
-            let mut changes = Vec::new();
+            let mut changes: Vec<(Visit, Lookup)> = Vec::new();
             let mut bytes = 0;
+            let mut is_one_deletion = true;
             let walked = self.each_in_order((from, upto), false, &mut |at, owner| {
                 bytes += owner.key.len() as u64 + owner.value_len;
-                changes.push(Visit { at, key: owner.key.into_owned(), tombstone: owner.is_tombstone });
+                let change = Visit { at, key: owner.key.into_owned(), tombstone: owner.is_tombstone };
+                is_one_deletion &=
+                    changes.first().map_or(change.tombstone, |(first, _)| first.is_deleted_with(&change));
+                changes.push((change, Ok(None)));
                 from = Bound::Excluded(at);
-                changes.len() < small!(BATCH_CHANGES, 3) && bytes < BATCH_BYTES
+
+                if is_one_deletion {
+                    changes.len() < small!(BATCH_DELETIONS, 5) && bytes < BATCH_DELETION_BYTES
+                } else {
+                    changes.len() < small!(BATCH_CHANGES, 3) && bytes < BATCH_BYTES
+                }
             });
 
             // The changes before a corrupt row are visited too.
-            let lookups = self.look_up(&changes, wanted);
-            if !changes.into_iter().zip(lookups).all(|(change, lookup)| visit(change, lookup)) {
+            self.look_up(&mut changes, wanted);
+            for deletions in changes.chunk_by_mut(|(one, _), (next, _)| one.is_deleted_with(next)) {
+                deletions.sort_by_cached_key(|(_, lookup)| match lookup {
+                    Ok(Some((_, Some((at, Version::Put { value: IndexValue::InChanges(_), .. }))))) => Some(*at),
+                    _ => None,
+                });
+            }
+            if !changes.into_iter().all(|(change, lookup)| visit(change, lookup)) {
                 return Ok(false);
             }
             if walked? {
@@ -107,10 +136,9 @@ impl DbReader {
         }
     }
 
-    /// The lookups of the `wanted` changes, in the given order.
-    fn look_up(&self, changes: &[Visit], wanted: &dyn Fn(RevisionPair, &[u8]) -> bool) -> Vec<Lookup> {
-        let mut lookups: Vec<Lookup> = changes.iter().map(|_| Ok(None)).collect();
-        let mut by_key = Vec::from_iter(changes.iter().zip(&mut lookups));
+    /// Fills in the lookups of the `wanted` changes.
+    fn look_up(&self, changes: &mut [(Visit, Lookup)], wanted: &dyn Fn(RevisionPair, &[u8]) -> bool) {
+        let mut by_key = Vec::from_iter(changes.iter_mut().map(|(change, lookup)| (&*change, lookup)));
         by_key.retain(|(change, _)| wanted(change.at, &change.key));
         by_key.sort_by_key(|(change, _)| (change.key.as_slice(), Reverse(change.at)));
 
@@ -118,6 +146,5 @@ impl DbReader {
         for (change, lookup) in by_key {
             *lookup = reader.get_with_previous(&change.key, change.at);
         }
-        lookups
     }
 }
