@@ -23,4 +23,4 @@ pub(super) mod row_owner;
 pub(super) mod scan;
 pub(super) mod successions;
 pub(super) mod value_chunks;
-mod values;
+pub(super) mod values;

@@ -9,7 +9,7 @@ use super::changes::disagree;
 use super::value_chunks::PinnedValue;
 use crate::db::DbReader;
 use crate::db::file::errors::InTable;
-use crate::db::schema::layout::{self, ChangeValue};
+use crate::db::schema::layout::{self, ChangeValue, Encoding};
 use crate::model::change::ChangeKind;
 use crate::model::error::Error;
 use crate::model::types::{Revision, RevisionPair};
@@ -17,7 +17,26 @@ use crate::model::types::{Revision, RevisionPair};
 /// A cursor in `changes`.
 type ChangeCursor<'s> = Cursor<'s, &'static [u8], &'static [u8]>;
 
+/// Reads values one by one, without a seek from one version to the next.
+pub(crate) struct ValueCursor<'s> {
+    db: &'s DbReader,
+    last: Option<(Revision, ChangeCursor<'s>)>,
+}
+
+impl ValueCursor<'_> {
+    /// The value of the put at `at`, and how it is stored. Errors: as `DbReader::value`.
+    pub(crate) fn read(&mut self, at: RevisionPair) -> Result<(Bytes, Option<Encoding>), Error> {
+        let db = self.db;
+        let version = db.fetched(db.read_version(&mut self.last, at)?, &mut db.files.caching_reader())?;
+        Ok((db.value_of(&version)?, version.encoding()?))
+    }
+}
+
 impl DbReader {
+    pub(crate) fn value_cursor(&self) -> ValueCursor<'_> {
+        ValueCursor { db: self, last: None }
+    }
+
     /// The value of the put at `at`, wherever it is stored. Errors: `Io`; `Corrupt`, also if there is no such put.
     pub(crate) fn value(&self, at: RevisionPair) -> Result<Bytes, Error> {
         self.value_of(&self.fetched(self.read_version(&mut None, at)?, &mut self.files.caching_reader())?)

@@ -24,7 +24,7 @@ impl Review<'_> {
         let (len, encoding) = match (replaced, change) {
             (IndexValue::Inline(value), Version::Tombstone) => return Replaced::Deleted(value.len() as u64),
             (IndexValue::Inline(value), Version::Put { .. }) => return Replaced::Value(value.len() as u64),
-            (IndexValue::InChanges(len), _) => (*len, self.db.encoding_at(at)),
+            (IndexValue::InChanges(len), _) => (*len, self.encoding(at)),
         };
         // A value that cannot be read stays as it is: the scrub reports it.
         let Ok(encoding) = encoding else { return Replaced::Unknown };

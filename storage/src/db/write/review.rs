@@ -14,7 +14,8 @@ use bytes::Bytes;
 
 use crate::db::read::history_count::{CountedStretch, KeptHistoryCounter, Replaced};
 use crate::db::read::successions::{Succession, Visit};
-use crate::db::schema::layout::{self, Row};
+use crate::db::read::values::ValueCursor;
+use crate::db::schema::layout::{self, Encoding, Row};
 use crate::db::usage::worst_sweep_bytes;
 use crate::db::{Db, DbReader, IndexValue, Version};
 use crate::model::error::Error;
@@ -34,7 +35,7 @@ pub(super) struct RetireStep {
     pub(super) reached: Revision,
     /// True if the step ended before the compacted revision.
     pub(super) is_cut_short: bool,
-    /// In revision order. They include the revision at which the previous step ended.
+    /// In the order of `each_succession`. They include the revision at which the previous step ended.
     pub(super) visits: Vec<Visit>,
     /// The visited puts that create their key or join its row of `index`. The sweep has no row to move for them.
     pub(super) ending_no_row: Vec<RevisionPair>,
@@ -65,7 +66,12 @@ pub(super) struct Review<'a> {
     pub(super) step: RetireStep,
     read_bytes: u64,
     /// The values of the current change and of the version before it. The rule and the delta need the same two.
-    values: Vec<(RevisionPair, Bytes)>,
+    values: Vec<(RevisionPair, Bytes, Option<Encoding>)>,
+    /// The change under review.
+    current: RevisionPair,
+    /// The cursors for the values of the changes, and for those of the versions that they end.
+    new_values: ValueCursor<'a>,
+    old_values: ValueCursor<'a>,
 }
 
 impl Db {
@@ -80,7 +86,17 @@ impl Db {
         changes_max: usize,
     ) -> Result<RetireStep, Error> {
         let step = RetireStep { reached: behind, ..RetireStep::default() };
-        let mut review = Review { db, oldest_by_key, upto, step, read_bytes: 0, values: Vec::new() };
+        let mut review = Review {
+            db,
+            oldest_by_key,
+            upto,
+            step,
+            read_bytes: 0,
+            values: Vec::new(),
+            current: RevisionPair::last_of(behind),
+            new_values: db.value_cursor(),
+            old_values: db.value_cursor(),
+        };
         review.walk(rule, changes_max, STEP_BYTES_MIN.max(self.cache_bytes as u64 / CACHE_SHARE))?;
         let mut step = review.step;
 
@@ -154,6 +170,7 @@ impl Review<'_> {
         behind: Revision,
     ) -> Result<Replaced, Error> {
         let ((at, change), previous) = succession;
+        self.current = *at;
         self.values.clear();
 
         // The previous step has decided about its last revision, except for what a watch from there needed.
@@ -172,7 +189,7 @@ impl Review<'_> {
 
         if let Version::Put { version, value, .. } = change {
             if let IndexValue::InChanges(len) = value
-                && self.values.iter().all(|(read, _)| read != at)
+                && self.values.iter().all(|(read, ..)| read != at)
             {
                 // The walk has passed the pages of this value.
                 self.read_bytes += len;
@@ -193,15 +210,24 @@ impl Review<'_> {
         if let IndexValue::Inline(value) = stored {
             return Ok(value.clone());
         }
-        if let Some((_, value)) = self.values.iter().find(|(read, _)| *read == at) {
+        if let Some((_, value, _)) = self.values.iter().find(|(read, ..)| *read == at) {
             return Ok(value.clone());
         }
 
-        let value = self.db.value(at)?;
+        let cursor = if at == self.current { &mut self.new_values } else { &mut self.old_values };
+        let (value, encoding) = cursor.read(at)?;
         self.read_bytes += value.len() as u64;
         if self.values.len() < 2 {
-            self.values.push((at, value.clone()));
+            self.values.push((at, value.clone(), encoding));
         }
         Ok(value)
+    }
+
+    /// The encoding of the put at `at`. Errors: `Io`, `Corrupt`.
+    pub(super) fn encoding(&self, at: RevisionPair) -> Result<Option<Encoding>, Error> {
+        match self.values.iter().find(|(read, ..)| *read == at) {
+            Some((_, _, encoding)) => Ok(*encoding),
+            None => self.db.encoding_at(at),
+        }
     }
 }
