@@ -86,3 +86,55 @@ fn a_step_visits_as_many_rows_as_it_may_and_the_rest_of_a_revision() {
     // time.
     assert_eq!(visited, [6, 6, 6, 3]);
 }
+
+/// A database file with 1,000 revisions of one to five changes, among them deletions.
+fn scattered(value_len: usize) -> Db {
+    let mut rng = Rng::new(1);
+    let mut changes = Vec::new();
+    for main in 2..1002 {
+        let first = rng.below(500);
+        for sub in 0..=main % 5 {
+            let key = format!("key {first} {sub}");
+            let change = if rng.below(5) == 0 { tombstone(&key, main) } else { put(&key, main, vec![7; value_len]) };
+            changes.push(Change { at: at(main, sub), ..change });
+        }
+    }
+
+    let db = new_db(&MemoryDisk::new());
+    db.flush(&memtable(1, -1, changes), Garbage::Leave).unwrap();
+    db
+}
+
+/// The report and the cursor of each step up to `compacted`.
+fn steps(db: &Db, compacted: i64, rows_max: usize) -> Vec<(SweepReport, Revision)> {
+    let mut steps: Vec<(SweepReport, Revision)> = Vec::new();
+    while steps.last().is_none_or(|(report, _)| !report.done) {
+        steps.push((db.sweep(Revision(compacted), rows_max, None).unwrap(), db.swept()));
+    }
+    steps
+}
+
+#[test]
+fn a_list_from_the_index_gives_the_steps_of_a_walk() {
+    // With 1,500 rows, the first step would end just before revision 502.
+    for rows_max in [500, 501, 1497, 1500, 1501, 5000] {
+        let [walked, listed] = [100, 3000].map(scattered);
+        for compacted in [502, 1001] {
+            assert_eq!(steps(&listed, compacted, rows_max), steps(&walked, compacted, rows_max), "{rows_max} rows");
+            assert_eq!(versions(&listed.reader().unwrap()), versions(&walked.reader().unwrap()), "{rows_max} rows");
+        }
+    }
+}
+
+#[test]
+fn a_corrupt_row_of_another_key_does_not_stop_a_step_that_would_list() {
+    let [intact, corrupt] = [3000, 3000].map(scattered);
+    let row_key = layout::index_key_of(b"other", at(1, 0));
+    let spoil = |txn: &DbTxn<'_>, meta: &Meta| {
+        txn.redb.open_table(TableId::Index.definition()).unwrap().insert(row_key.as_slice(), &[0; 9][..]).unwrap();
+        Ok((*meta, ()))
+    };
+    corrupt.commit(spoil).unwrap();
+
+    assert_eq!(steps(&corrupt, 1001, 1000), steps(&intact, 1001, 1000));
+}

@@ -3,7 +3,7 @@
 //! | file | does |
 //! |---|---|
 //! | `flush.rs` | writes a memtable. `drop_plan.rs` chooses the versions to drop, `value_form.rs` the form of each value, and `flush_size.rs` bounds the disk space |
-//! | `sweep.rs` | deletes the versions that a compaction has made unreadable, in three passes: expire, retire, evict |
+//! | `sweep.rs` | deletes the versions that a compaction has made unreadable, in three passes: expire, retire, evict. `visits.rs` finds the changes of a step |
 //! | `retire.rs`, `review.rs`, `fates.rs` | take old versions into the kept history, as far as a server's rule keeps them |
 //! | `index_rows.rs`, `change_rows.rs` | build the rows of the two main tables |
 //! | `move_rows.rs` | moves the rows of kept history from `index` to `kept_index` |
@@ -26,3 +26,4 @@ mod retire;
 mod review;
 pub(super) mod sweep;
 mod value_form;
+mod visits;

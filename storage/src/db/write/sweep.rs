@@ -23,7 +23,7 @@
 //! A *gap* is a range of keys whose kept history begins later than that. Either the keys are *excluded*: the policy
 //! skips them, or a `Forget` command has named them. Or their oldest versions were *evicted* to free space.
 //!
-//! Each pass reads `changes` from a cursor of its own, and applies the rule with its own C. All three call `run`.
+//! Each pass visits the changes from a cursor of its own (`visits.rs`), and applies the rule with its own C. All three call `run`.
 //!
 //! | pass | runs up to | does |
 //! |---|---|---|
@@ -52,9 +52,8 @@ use std::collections::HashMap;
 use redb::ReadableTable;
 
 use super::index_rows::{self, KeyRow};
-use crate::db::file::errors::InTable;
+use super::visits::next_visits;
 use crate::db::read::old_versions::VersionSummary;
-use crate::db::read::row_owner::RowOwner;
 use crate::db::read::successions::Visit;
 use crate::db::schema::kept_index::IndexTables;
 use crate::db::schema::layout;
@@ -68,9 +67,6 @@ use crate::model::error::Error;
 use crate::model::history::{HistoryGap, OldVersions, OldestRetained, SweepRule};
 use crate::model::request::KeyRange;
 use crate::model::types::{Revision, RevisionPair};
-
-/// A step ends early once the keys that it has read take this many bytes.
-const KEY_BYTES_MAX: usize = 16 << 20;
 
 /// One step of a pass.
 pub(super) struct Pass<'a> {
@@ -213,7 +209,7 @@ impl Db {
     }
 }
 
-/// Runs one step of any pass: reads the next versions from `changes`, and deletes the garbage of their keys. Updates
+/// Runs one step of any pass: finds the next versions, and deletes the garbage of their keys. Updates
 /// the sizes and checksums in `meta`. The caller stores the cursor. It passes `visits` if it has read all versions up to the
 /// target already.
 ///
@@ -231,7 +227,8 @@ pub(super) fn run(
     // `meta.applied` is the state of the last flush. Later revisions wait for a later step.
     let upto = pass.target.min(meta.applied.revision);
     let has_all = visits.is_some();
-    let visits = visits.map_or_else(|| next_visits(&index, &changes, pass.cursor, upto, pass.rows_max), Ok)?;
+    let stored = meta.sums.of(TableId::Changes).rows;
+    let visits = visits.map_or_else(|| next_visits(&index, &changes, stored, pass.cursor, upto, pass.rows_max), Ok)?;
     let last = visits.last().map(|visit| visit.at.main);
     let done = has_all || last.is_none_or(|last| last >= upto);
 
@@ -299,45 +296,6 @@ fn remove_from_index(
         }
     }
     Ok(removed)
-}
-
-/// Reads about `rows_max` versions from `changes`, from the cursor up to the revision `upto`.
-///
-/// It never splits a revision, so the cursor is always at the start of one. It never stops just before `upto` either,
-/// because a cursor at `upto` means that `upto` was visited.
-fn next_visits(
-    index: &IndexTables<'_>,
-    changes: &Rows<'_>,
-    cursor: RevisionPair,
-    upto: Revision,
-    rows_max: usize,
-) -> Result<Vec<Visit>, Error> {
-    let mut visits: Vec<Visit> = Vec::new();
-    if cursor.main > upto {
-        return Ok(visits);
-    }
-
-    let start = layout::change_key(cursor);
-    let end = layout::change_key(RevisionPair::last_of(upto));
-    let mut key_bytes = 0;
-    for row in changes.table.range(start.as_slice()..=end.as_slice()).in_table("history")? {
-        let (row_key, row) = row.in_table("history")?;
-        // A long value continues in further rows, which are no versions.
-        if layout::is_chunk(row_key.value()) {
-            continue;
-        }
-
-        let at = layout::read_change_key(row_key.value())?;
-        let has_enough = (visits.len() >= rows_max || key_bytes >= KEY_BYTES_MAX) && at.main < upto;
-        if has_enough && visits.last().is_some_and(|last| last.at.main != at.main) {
-            break;
-        }
-
-        let owner = RowOwner::of(index.tables(), row_key.value(), row.value())?;
-        key_bytes += owner.key.len();
-        visits.push(Visit { at, key: owner.key.into_owned(), tombstone: owner.is_tombstone });
-    }
-    Ok(visits)
 }
 
 /// Applies `is_garbage` to the visited version and to the older versions of its key.
