@@ -2,6 +2,7 @@
 
 use super::*;
 
+mod bytes_read;
 mod closed;
 mod counting;
 mod listing;
