@@ -9,7 +9,7 @@
 //! | `compactor` | starts the keyspace's automatic compaction and defragmentation, and logs and counts their events |
 //! | `defragment` | runs a defragmentation that a client has asked for; logs and counts every defragmentation |
 //! | `scrub` | drives the scrub, which slowly reads all stored data to find corruption |
-//! | `backup` | writes the continuous backup, with the crate `archive` |
+//! | `backup` | writes the continuous backup, with the crate `backup` |
 //! | `full_store` | finds the cause of a full store; `largest_prefix` names the keys that fill it |
 //! | `report` | logs alarms, compactions, slow writes and fsyncs, clock steps, and losses of kept history |
 //! | `kept_history` | logs when kept history is why a compaction or a defragmentation has freed little |

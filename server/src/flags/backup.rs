@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use archive::{Bucket, BucketSettings, Identities, Recipients};
+use backup::{Bucket, BucketSettings, Identities, Recipients};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use rpc_state::backup::{BackupSettings, bucket_settings};

@@ -1,6 +1,6 @@
 //! `sternpost check-migration`: reads etcd's flags as the server would, and prints what stands in a migration's way.
 
-use archive::Catalog;
+use backup::Catalog;
 use objects::escaped_json;
 use rpc_state::backup::BackupSettings;
 use serde_json::{Value, json};

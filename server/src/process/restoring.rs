@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use archive::{Progress, RestoreRequest};
+use backup::{Progress, RestoreRequest};
 use rpc_members::{BackupSource, Opening, StartError, StartStage};
 use rpc_state::backup::BackupSettings;
 use storage::shell::quoted_path;

@@ -7,7 +7,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches, ValueEnum};
 use jiff::ZonedDateTime;
 use storage::shell;
-use tools_history_client::when::{self, When};
+use tools_undo::when::{self, When};
 
 use crate::error::CommandError;
 

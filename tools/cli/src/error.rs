@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use objects::escaped_line;
 use tonic::Status;
-use tools_history_client::ClientError;
+use tools_undo::ClientError;
 
 /// The exit code of a command line that is not understood.
 const USAGE: u8 = 2;

@@ -12,7 +12,7 @@
 //! | `keys/` | `put`, `get`, `del`, `watch`, `ls`, `dump` and `load` |
 //! | `status/`, `top/` | `status` and `top` |
 //! | `maintenance/` | `compact`, `defrag` and `alarm` |
-//! | `history/` | `history`, `show`, `diff`, `undo` and `forget`, built on `tools/history-client` |
+//! | `history/` | `history`, `show`, `diff`, `undo` and `forget`, built on `tools/undo` |
 //! | `backup/` | `backup`, and the reading of old versions from a backup |
 //! | `import.rs`, `kine/` | the import of an etcd snapshot or of kine's table into a new data directory |
 //! | `hand_back.rs` | the way back to etcd; `tools/migrate` writes etcd's files for it |

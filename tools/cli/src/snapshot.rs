@@ -6,7 +6,7 @@ use std::time::Instant;
 use clap::{Args, Subcommand};
 use storage::fs::RealFs;
 use storage::{Options, RecoveredState, SnapshotFile, SnapshotInfo};
-use tools_history_client::when;
+use tools_undo::when;
 
 use crate::arguments::natural;
 use crate::backup::age;

@@ -2,8 +2,8 @@
 
 use rpc_wire::status::{self, Denial};
 use tonic::Status;
-use tools_history_client::ClientError;
-use tools_history_client::dial::innermost;
+use tools_undo::ClientError;
+use tools_undo::dial::innermost;
 
 /// Each prints as one line without a key's name, because every user of the replica may see it.
 #[derive(Debug, thiserror::Error)]

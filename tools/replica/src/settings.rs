@@ -7,7 +7,7 @@ use rpc_net::edge::{Address, Endpoint};
 use rpc_wire::pb::etcdserverpb::AuthenticateRequest;
 use text::TypedFile;
 use tokio::net::lookup_host;
-use tools_history_client::dial::{DialFlags, Target, Trust};
+use tools_undo::dial::{DialFlags, Target, Trust};
 
 const FLAGS: &DialFlags = &DialFlags {
     urls: "replica-of",

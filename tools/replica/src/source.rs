@@ -18,7 +18,7 @@ use tempfile::TempPath;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 use tonic::Status;
-use tools_history_client::ApiClient;
+use tools_undo::ApiClient;
 use tracing::info;
 
 use crate::blocking;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tools_history_client::{ApiClient, ClientError, KeySelection, pb};
+use tools_undo::{ApiClient, ClientError, KeySelection, pb};
 
 /// An answer has the newest changes of its window, at most this many.
 const CHANGES_MAX: usize = 20_000;

@@ -8,8 +8,8 @@ use rpc_wire::pb::etcdserverpb as etcd;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
-use tools_history_client::when::When;
-use tools_history_client::{ApiClient, ClientError, KeySelection, KubeRegistry, RevisionSet, pb};
+use tools_undo::when::When;
+use tools_undo::{ApiClient, ClientError, KeySelection, KubeRegistry, RevisionSet, pb};
 
 use super::json_forms::KeyId;
 use super::registry::{ClusterView, SEARCH_INTERVAL};

@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use objects::escaped_line;
 use rpc_net::memory::MemoryAccount;
 use serde_json::{Value, json};
-use tools_history_client::{
+use tools_undo::{
     ApiClient, BatchEntry, ChangeFate, ChangeList, ChangeStory, ClientError, KeyParts, KeySelection, KubeRegistry,
     NearbyChanges, one_key, pb,
 };

@@ -4,7 +4,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::Value;
-use tools_history_client::{ApiClient, ClientError, KubeRegistry, pb, top_json};
+use tools_undo::{ApiClient, ClientError, KubeRegistry, pb, top_json};
 
 use super::json_forms::KeyId;
 

@@ -4,7 +4,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tools_history_client::pb;
+use tools_undo::pb;
 
 #[derive(Clone, Default, Deserialize)]
 #[serde(try_from = "String")]

@@ -5,7 +5,7 @@
 //!
 //! The browser posts JSON to `/api`, and `calls.rs` lists those calls. They reach the keys through a gRPC client within
 //! the process, with the browser's token and certificate. So they pass the same gate as any client's calls, and RBAC
-//! applies. `tools/history-client` plans each undo, as it does for `sternpost undo`.
+//! applies. `tools/undo` plans each undo, as it does for `sternpost undo`.
 //!
 //! `work.rs` limits the calls that read keys at the same time, and charges them to the server's memory budget.
 //!
@@ -49,7 +49,7 @@ use rpc_state::state::ServerState;
 use rpc_wire::status;
 use serde_json::json;
 use tokio::sync::watch;
-use tools_history_client::{ApiClient, ClientError, KubeRegistry};
+use tools_undo::{ApiClient, ClientError, KubeRegistry};
 
 use calls::CallContext;
 use trends::TrendLog;

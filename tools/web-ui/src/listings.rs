@@ -5,7 +5,7 @@ use bytes::Bytes;
 use objects::escaped_line;
 use rpc_wire::status;
 use serde_json::{Value, json};
-use tools_history_client::{ApiClient, ClientError, KeySelection, KubeRegistry, pb, resource_name};
+use tools_undo::{ApiClient, ClientError, KeySelection, KubeRegistry, pb, resource_name};
 
 use super::work::WorkPermit;
 

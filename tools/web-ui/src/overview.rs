@@ -6,8 +6,8 @@ use rpc_services::problems::{HealthFacts, HealthProblem, condition, member_state
 use rpc_state::backup::BackupStatus;
 use rpc_wire::pb::etcdserverpb as etcd;
 use serde_json::{Value, json};
-use tools_history_client::when::When;
-use tools_history_client::{ApiClient, ClientError, KubeRegistry, pb};
+use tools_undo::when::When;
+use tools_undo::{ApiClient, ClientError, KubeRegistry, pb};
 
 use super::UiServer;
 use super::json_forms::moment;

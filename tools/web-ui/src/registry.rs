@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use tools_history_client::{ApiClient, KeySelection, KubeRegistry};
+use tools_undo::{ApiClient, KeySelection, KubeRegistry};
 
 use super::user::{KeyScope, UiUser};
 

@@ -1,9 +1,7 @@
 //! Checks a written restore as `sternpost undo` does, and names the keys for which it falls short.
 
 use serde_json::{Value, json};
-use tools_history_client::{
-    ApiClient, ClientError, Explanation, KeySelection, Relapse, SuggestedRetry, UndoCheck, UndoPlan,
-};
+use tools_undo::{ApiClient, ClientError, Explanation, KeySelection, Relapse, SuggestedRetry, UndoCheck, UndoPlan};
 
 use super::plain_words;
 use super::work::WorkPermit;

@@ -4,8 +4,8 @@ use objects::escaped_line;
 use rpc_net::memory::MemoryAccount;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tools_history_client::when::When;
-use tools_history_client::{
+use tools_undo::when::When;
+use tools_undo::{
     ApiClient, ClientError, KeyParts, KeySelection, KubeRegistry, LastChange, LastChangeKind, RevisionSet, UndoKind,
     UndoPlan, UndoScope, UndoTarget, one_key, pb,
 };

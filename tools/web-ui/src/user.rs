@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use storage::access::{Access, Permission};
 use storage::{Key, KeyRange, RangeEnd};
 use tonic::Status;
-use tools_history_client::{KeySelection, KubeRegistry, pb};
+use tools_undo::{KeySelection, KubeRegistry, pb};
 
 use super::json_forms::KeyId;
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use objects::{FieldChange, ReadableValue, escaped_line};
 use serde_json::{Value, json};
 use storage::shell;
-use tools_history_client::{
+use tools_undo::{
     ApiClient, ChangeStory, ClientError, KeySelection, KubeRegistry, is_secret, legible, one_key, pb, resource_name,
 };
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use archive::{Bucket, BucketSettings, Catalog, Identities, Recipients, TimelineId};
+use backup::{Bucket, BucketSettings, Catalog, Identities, Recipients, TimelineId};
 
 /// Where and how often a server writes its backup.
 #[derive(Clone, Debug)]

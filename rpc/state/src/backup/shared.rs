@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use archive::{ArchiveError, TimelineKey};
+use backup::{BackupError, TimelineKey};
 use storage::{MemberId, Revision};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -176,7 +176,7 @@ impl SharedBackupState {
         }
     }
 
-    pub fn failed(&self, task: BackupTask, error: &ArchiveError) {
+    pub fn failed(&self, task: BackupTask, error: &BackupError) {
         let mut is_news = false;
         self.change(|state| {
             *state.failed.entry(task).or_default() += 1;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use archive::TimelineKey;
+use backup::TimelineKey;
 use serde::{Deserialize, Serialize};
 
 /// The backup is late if its lag exceeds the interval by this much.

@@ -12,7 +12,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use archive::{TimelineId, TimelineKey, TimelineParent};
+use backup::{TimelineId, TimelineKey, TimelineParent};
 use serde::{Deserialize, Serialize};
 use storage::dir::Entry;
 

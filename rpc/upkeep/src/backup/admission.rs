@@ -11,8 +11,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use archive::{
-    Admission, ArchiveError, Catalog, Claim, Resumption, StoreOrigin, TimelineKey, TimelineObjects, TimelineParent,
+use backup::{
+    Admission, BackupError, Catalog, Claim, Resumption, StoreOrigin, TimelineKey, TimelineObjects, TimelineParent,
     TimelinePart,
 };
 use rpc_state::backup::BackupSettings;
@@ -71,7 +71,7 @@ pub(super) struct AdmissionAttempt<'a> {
     pub(super) work: &'a BackupWork,
     pub(super) context: &'a JobContext,
     /// The timeline that is known to disagree with the store's data.
-    pub(super) diverged: Option<archive::TimelineId>,
+    pub(super) diverged: Option<backup::TimelineId>,
 }
 
 /// What one listing says about this store.
@@ -86,7 +86,7 @@ struct Assessment {
 
 impl AdmissionAttempt<'_> {
     /// Blocks. Errors: `Bucket`, `Storage`, `Cancelled`.
-    pub(super) fn run(&self) -> Result<Verdict, ArchiveError> {
+    pub(super) fn run(&self) -> Result<Verdict, BackupError> {
         let work = self.work;
         // Another member may know a newer timeline.
         work.runtime.block_on(work.node.exchange_backup_reports());
@@ -147,10 +147,10 @@ impl AdmissionAttempt<'_> {
                 _ => return self.deny(&assessment).map(Verdict::Denied),
             }
         }
-        Err(ArchiveError::Bucket(format!("other stores keep claiming {}", work.settings.bucket)))
+        Err(BackupError::Bucket(format!("other stores keep claiming {}", work.settings.bucket)))
     }
 
-    fn assess(&self) -> Result<Assessment, ArchiveError> {
+    fn assess(&self) -> Result<Assessment, BackupError> {
         let work = self.work;
         let catalog = work.settings.bucket.outline()?.without_empty_objects();
         let candidate = work.candidate.lock().clone();
@@ -193,7 +193,7 @@ impl AdmissionAttempt<'_> {
         key: &TimelineKey,
         stored: Option<&TimelineObjects>,
         current: Revision,
-    ) -> Result<bool, ArchiveError> {
+    ) -> Result<bool, BackupError> {
         let resumption = Resumption::of_objects(stored, key, &self.work.keyspace().server().hold_changes(), current)?;
         // A start that found this has raised the revision since, so the objects no longer show it.
         let was_found = matches!(self.work.timeline_record, Some(TimelineRecord::Diverged(other)) if other == key.id);
@@ -201,7 +201,7 @@ impl AdmissionAttempt<'_> {
     }
 
     /// A new timeline, which the store does not use yet.
-    fn candidate(&self, assessment: &Assessment) -> Result<TimelineKey, ArchiveError> {
+    fn candidate(&self, assessment: &Assessment) -> Result<TimelineKey, BackupError> {
         let work = self.work;
         let own = work.shared.read(|state| state.timeline.as_ref().map(|timeline| timeline.id));
         let newest = assessment.catalog.newest_id().max(own).max(assessment.parent.map(|parent| parent.timeline));
@@ -214,14 +214,14 @@ impl AdmissionAttempt<'_> {
     }
 
     /// Returns the timeline that the question names.
-    fn ask(&self, assessment: &Assessment, resumes: Option<archive::TimelineId>) -> Result<TimelineKey, ArchiveError> {
+    fn ask(&self, assessment: &Assessment, resumes: Option<backup::TimelineId>) -> Result<TimelineKey, BackupError> {
         let timeline = self.candidate(assessment)?;
         self.claim(&assessment.catalog, Claim::Ask { timeline: timeline.id, resumes })?;
         thread::sleep(REFUSAL_WAIT);
         Ok(timeline)
     }
 
-    fn begin(&self, assessment: &Assessment, timeline: TimelineKey, admission: Admission) -> Result<(), ArchiveError> {
+    fn begin(&self, assessment: &Assessment, timeline: TimelineKey, admission: Admission) -> Result<(), BackupError> {
         let catalog = &assessment.catalog;
         if let StoreOrigin::Diverged(other) = assessment.origin {
             warn!(line = %other, "the backup has another past than this data directory, which was copied or rolled back");
@@ -238,7 +238,7 @@ impl AdmissionAttempt<'_> {
     }
 
     /// Returns the message for the operator. The store gets a timeline, so that a hand-over can name it.
-    fn deny(&self, assessment: &Assessment) -> Result<String, ArchiveError> {
+    fn deny(&self, assessment: &Assessment) -> Result<String, BackupError> {
         let catalog = &assessment.catalog;
         let denial = *self.work.denial.lock();
         let timeline = match assessment.origin {
@@ -265,13 +265,13 @@ impl AdmissionAttempt<'_> {
         Ok(self.work.settings.conflict_for(catalog, timeline).unwrap_or_default())
     }
 
-    fn claim(&self, catalog: &Catalog, claim: Claim) -> Result<(), ArchiveError> {
+    fn claim(&self, catalog: &Catalog, claim: Claim) -> Result<(), BackupError> {
         self.check_cancelled()?;
         self.work.settings.bucket.claim(catalog, claim)
     }
 
     /// The other members learn of a timeline before it has an object, so that the next leader is no stranger to it.
-    fn adopt(&self, timeline: TimelineKey) -> Result<(), ArchiveError> {
+    fn adopt(&self, timeline: TimelineKey) -> Result<(), BackupError> {
         let work = self.work;
         self.check_cancelled()?;
         *work.candidate.lock() = None;
@@ -282,8 +282,8 @@ impl AdmissionAttempt<'_> {
     }
 
     /// A member that no longer leads must not speak for the store.
-    fn check_cancelled(&self) -> Result<(), ArchiveError> {
-        if self.context.is_wanted() { Ok(()) } else { Err(ArchiveError::Cancelled) }
+    fn check_cancelled(&self) -> Result<(), BackupError> {
+        if self.context.is_wanted() { Ok(()) } else { Err(BackupError::Cancelled) }
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use archive::{Incremental, IncrementalCutter, Point, Round, StoredObject, TimelineId};
+use backup::{Incremental, IncrementalCutter, Point, Round, StoredObject, TimelineId};
 use rpc_net::memory::MemoryAccount;
 use rpc_state::backup::BackupTask;
 use storage::{LeaseId, Position, Revision};

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use archive::ArchiveError;
+use backup::BackupError;
 use rpc_state::backup::{BackupTask, SharedBackupState};
 
 use crate::backup::work::TICK;
@@ -15,7 +15,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// Running work. Dropping it asks the work to end.
 pub(super) struct Job<T> {
-    outcome: Receiver<Result<T, ArchiveError>>,
+    outcome: Receiver<Result<T, BackupError>>,
     _wanted: Arc<()>,
 }
 
@@ -24,7 +24,7 @@ pub(super) struct JobContext(Weak<()>);
 
 impl<T: Send + 'static> Job<T> {
     /// The end of the work wakes the calling thread.
-    pub(super) fn begin(work: impl FnOnce(&JobContext) -> Result<T, ArchiveError> + Send + 'static) -> Job<T> {
+    pub(super) fn begin(work: impl FnOnce(&JobContext) -> Result<T, BackupError> + Send + 'static) -> Job<T> {
         let context = Arc::new(());
         let weak = JobContext(Arc::downgrade(&context));
         let (report, outcome) = mpsc::channel();
@@ -39,11 +39,11 @@ impl<T: Send + 'static> Job<T> {
     }
 
     /// `None` while the work runs.
-    pub(super) fn outcome(&self) -> Option<Result<T, ArchiveError>> {
+    pub(super) fn outcome(&self) -> Option<Result<T, BackupError>> {
         match self.outcome.try_recv() {
             Ok(outcome) => Some(outcome),
             Err(TryRecvError::Empty) => None,
-            Err(TryRecvError::Disconnected) => Some(Err(ArchiveError::Refused("no thread can start".to_owned()))),
+            Err(TryRecvError::Disconnected) => Some(Err(BackupError::Refused("no thread can start".to_owned()))),
         }
     }
 }
@@ -58,8 +58,8 @@ impl JobContext {
         &self,
         shared: &SharedBackupState,
         task: BackupTask,
-        attempt: impl Fn() -> Result<T, ArchiveError>,
-    ) -> Result<T, ArchiveError> {
+        attempt: impl Fn() -> Result<T, BackupError>,
+    ) -> Result<T, BackupError> {
         let mut backoff = Backoff::default();
         while self.is_wanted() {
             if !backoff.is_over(shared) {
@@ -71,7 +71,7 @@ impl JobContext {
                 outcome => return outcome,
             }
         }
-        Err(ArchiveError::Cancelled)
+        Err(BackupError::Cancelled)
     }
 }
 
@@ -90,7 +90,7 @@ impl Backoff {
         self.pause_max = Some(pause_max);
     }
 
-    pub(super) fn record_failure(&mut self, shared: &SharedBackupState, task: BackupTask, error: &ArchiveError) {
+    pub(super) fn record_failure(&mut self, shared: &SharedBackupState, task: BackupTask, error: &BackupError) {
         self.pause = (self.pause * 2).min(self.pause_max.unwrap_or(PAUSE_MAX)).max(PAUSE_MIN);
         self.failed_at = Some(Instant::now());
         self.retry_requests = shared.read(|state| state.retry_requests);

@@ -1,6 +1,6 @@
 //! Writes the continuous backup, while this server is a single node or the leader.
 //!
-//! This module is the schedule. The objects and their format are in the crate `archive`, which also defines the terms.
+//! This module is the schedule. The objects and their format are in the crate `backup`, which also defines the terms.
 //!
 //! Before the server serves, `start_check` compares its directory with the bucket. Then:
 //!
@@ -34,7 +34,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use archive::{ArchiveError, Catalog, TimelineId, TimelineObjects, TimelinePart};
+use backup::{BackupError, Catalog, TimelineId, TimelineObjects, TimelinePart};
 use parking_lot::Mutex;
 use rpc_members::Node;
 use rpc_state::backup::BackupSettings;
@@ -211,7 +211,7 @@ impl BackupWork {
     }
 
     /// Lists a part of a timeline, without the objects that a writer has emptied. Blocks.
-    fn objects_of(&self, outline: &TimelineObjects, part: TimelinePart) -> Result<TimelineObjects, ArchiveError> {
+    fn objects_of(&self, outline: &TimelineObjects, part: TimelinePart) -> Result<TimelineObjects, BackupError> {
         let mut stored = self.settings.bucket.objects_of(outline, part)?;
         stored.drop_empty_objects();
         Ok(stored)

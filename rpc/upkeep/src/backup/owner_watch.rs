@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use archive::{ArchiveError, Claim, ClaimLog, TimelineId};
+use backup::{BackupError, Claim, ClaimLog, TimelineId};
 use rpc_state::backup::BackupTask;
 use tracing::{debug, warn};
 
@@ -65,7 +65,7 @@ impl OwnerWatch<'_> {
         }
     }
 
-    fn poll(&mut self, context: &JobContext) -> Result<Finding, ArchiveError> {
+    fn poll(&mut self, context: &JobContext) -> Result<Finding, BackupError> {
         if let Some(applicant) = self.applicant {
             self.refuse(&self.seen, applicant, context)?;
             self.applicant = None;
@@ -100,11 +100,11 @@ impl OwnerWatch<'_> {
         Ok(if has_news { Finding::Nothing } else { Finding::UnchangedListing })
     }
 
-    fn refuse(&self, log: &ClaimLog, timeline: TimelineId, context: &JobContext) -> Result<(), ArchiveError> {
+    fn refuse(&self, log: &ClaimLog, timeline: TimelineId, context: &JobContext) -> Result<(), BackupError> {
         // The question may be that of the next leader of this very cluster.
         self.work.settled_revision()?;
         if !self.work.keyspace().replica().keeps_time() || !context.is_wanted() {
-            return Err(ArchiveError::Cancelled);
+            return Err(BackupError::Cancelled);
         }
 
         self.work.settings.bucket.refuse(log, timeline)?;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use archive::{
-    ArchiveError, Catalog, Loss, LossWatch, Point, Pruning, PruningOutcome, Resumption, StoredObject, TimelineKey,
+use backup::{
+    BackupError, Catalog, Loss, LossWatch, Point, Pruning, PruningOutcome, Resumption, StoredObject, TimelineKey,
     TimelineObjects,
 };
 use parking_lot::Mutex;
@@ -114,7 +114,7 @@ impl Reviews {
 }
 
 impl Review {
-    fn run(&self) -> Result<bool, ArchiveError> {
+    fn run(&self) -> Result<bool, BackupError> {
         let catalog = self.work.settings.bucket.outline()?.without_empty_objects();
         let since_ms = self.work.keyspace().server().wall_ms().saturating_sub(REVIEWED_MS);
         let outline = catalog.timeline(self.timeline.id);
@@ -182,7 +182,7 @@ impl Review {
         self.work.settings.keep.and_then(|keep| keep.as_millis().try_into().ok())
     }
 
-    fn prune(&self, catalog: &Catalog) -> Result<(), ArchiveError> {
+    fn prune(&self, catalog: &Catalog) -> Result<(), BackupError> {
         let Some(keep_ms) = self.keep_ms() else { return Ok(()) };
         let now_ms = self.work.keyspace().server().wall_ms();
         // A directory has no clock of its own that would contradict a jump ahead.
@@ -198,7 +198,7 @@ impl Review {
         refusal.map_or(Ok(()), Err)
     }
 
-    fn publish_oldest(&self, stored: Option<&TimelineObjects>) -> Result<(), ArchiveError> {
+    fn publish_oldest(&self, stored: Option<&TimelineObjects>) -> Result<(), BackupError> {
         let Some(stored) = stored else { return Ok(()) };
         let spans = stored.spans();
         // What lies before the reviewed part was reviewed earlier.

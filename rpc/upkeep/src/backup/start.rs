@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{ArchiveError, IncrementalCutter, Resumption, TimelineId};
+use backup::{BackupError, IncrementalCutter, Resumption, TimelineId};
 use rpc_state::backup::BackupTask;
 use storage::Error;
 use tracing::{info, warn};
@@ -62,7 +62,7 @@ impl WriterStart {
                 self.pin = None;
                 work.shared.set_conflict(Some(&why));
                 self.backoff.limit_to(DENIED_PAUSE_MAX.min(work.settings.interval));
-                Err(ArchiveError::Refused(why))
+                Err(BackupError::Refused(why))
             }
         });
         match &writer {

@@ -10,7 +10,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use archive::{Admission, ArchiveError, Bucket, Catalog, Point, StoreOrigin, TimelineId};
+use backup::{Admission, BackupError, Bucket, Catalog, Point, StoreOrigin, TimelineId};
 use rpc_members::{Node, StartError};
 use rpc_state::backup::timeline_file::{self, TimelineRecord};
 use rpc_state::backup::{BackupSettings, SharedBackupState};
@@ -37,7 +37,7 @@ pub struct StartCheck<'a> {
     dir: PathBuf,
     record: Option<TimelineRecord>,
     /// What a first start has found in the bucket.
-    first_listing: Option<Result<Listing, ArchiveError>>,
+    first_listing: Option<Result<Listing, BackupError>>,
 }
 
 struct Listing {
@@ -266,19 +266,19 @@ impl<'a> StartCheck<'a> {
     async fn within<T: Send + 'static>(
         &self,
         limit: Duration,
-        work: impl FnOnce(&Bucket) -> Result<T, ArchiveError> + Send + 'static,
-    ) -> Result<T, ArchiveError> {
+        work: impl FnOnce(&Bucket) -> Result<T, BackupError> + Send + 'static,
+    ) -> Result<T, BackupError> {
         let bucket = self.settings.bucket.clone();
         match timeout(limit, tokio::task::spawn_blocking(move || work(&bucket))).await {
             Ok(Ok(outcome)) => outcome,
-            _ => Err(ArchiveError::Bucket(format!("{} has not answered within {limit:?}", self.settings.bucket))),
+            _ => Err(BackupError::Bucket(format!("{} has not answered within {limit:?}", self.settings.bucket))),
         }
     }
 }
 
 impl Listing {
     /// The store's uploads are those of the lineage of `timeline`. Blocks.
-    fn of(bucket: &Bucket, timeline: Option<TimelineId>, cluster: Option<u64>) -> Result<Listing, ArchiveError> {
+    fn of(bucket: &Bucket, timeline: Option<TimelineId>, cluster: Option<u64>) -> Result<Listing, BackupError> {
         let catalog = bucket.outline()?.without_empty_objects();
         let end = timeline.and_then(|timeline| catalog.end_of_lineage(timeline));
 

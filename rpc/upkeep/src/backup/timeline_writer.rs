@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use archive::{
+use backup::{
     FullSnapshotUpload, IncrementalCutter, Misdating, ObjectKind, Point, Recipients, StoredObject, TimelineKey,
 };
 use rpc_net::memory::MemoryAccount;

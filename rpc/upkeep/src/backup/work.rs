@@ -1,6 +1,6 @@
 //! What the backup's thread and its jobs share.
 
-use archive::{TimelineId, TimelineKey};
+use backup::{TimelineId, TimelineKey};
 use parking_lot::Mutex;
 use rpc_members::Node;
 use rpc_net::memory::MemoryBudget;

@@ -3,7 +3,7 @@
 //! [`RecoveredState`] has the rule. A single node's restore applies it at once. The members of a cluster have different
 //! clocks, so their restores leave it to the cluster's first start.
 
-use archive::ArchiveError;
+use backup::BackupError;
 use storage::{RecoveredState, Revision};
 
 /// etcd's advice for `--bump-revision`, which keeps a young store within 32 bits.
@@ -52,12 +52,12 @@ impl Bump {
     }
 
     /// `end` is the restored state, and `highest` the highest one that is known. Errors: `Refused`.
-    pub(crate) fn plan(self, end: RecoveredState, highest: RecoveredState) -> Result<Raise, ArchiveError> {
+    pub(crate) fn plan(self, end: RecoveredState, highest: RecoveredState) -> Result<Raise, BackupError> {
         let now_ms = super::now_ms();
         let state = end.or_higher(highest, now_ms);
         let raised = match self {
             Bump::Exact(amount) if end.revision.0.saturating_add(amount) >= REVISION_MAX => {
-                return Err(ArchiveError::Refused(format!(
+                return Err(BackupError::Refused(format!(
                     "--bump-revision {amount} is too large: the revision must stay below {REVISION_MAX}"
                 )));
             }

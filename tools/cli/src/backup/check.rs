@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use archive::{Catalog, Moment, Reader, TimelineCheck, TimelineId, TimelineObjects};
+use backup::{Catalog, Moment, Reader, TimelineCheck, TimelineId, TimelineObjects};
 use clap::Args;
 use serde_json::json;
 use text::duration;
-use tools_history_client::when::{self, When};
+use tools_undo::when::{self, When};
 
 use super::source::{BackupSource, ProgressLines, TIMELINE_HELP, explain};
 use super::{BucketArgs, age, moment, now_ms, size, with_forms};
@@ -109,12 +109,12 @@ fn check_timeline(
     let scratch = std::env::temp_dir();
     let reader = Reader { bucket: &source.bucket, identities: &source.identities, scratch: &scratch };
     let mut progress = ProgressLines::expecting(timeline.objects.iter().map(|object| object.bytes).sum());
-    let checked = archive::check_timeline(&reader, catalog, timeline, &mut |event| progress.show(event));
+    let checked = backup::check_timeline(&reader, catalog, timeline, &mut |event| progress.show(event));
     drop(progress);
     let mut checked = checked.map_err(explain)?;
     let report = &mut checked.report;
     let misdating =
-        catalog.misdating(timeline, now_ms()).filter(|misdating| !misdating.is_corrected_at(archive::Moment::Newest));
+        catalog.misdating(timeline, now_ms()).filter(|misdating| !misdating.is_corrected_at(backup::Moment::Newest));
     report.faults.extend(misdating.map(|misdating| misdating.to_string()));
 
     let restored = report.restored.map(|(end, keys)| format!("restored and compared {keys} keys of {end}"));

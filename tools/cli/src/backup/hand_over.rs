@@ -1,6 +1,6 @@
 //! `sternpost backup hand-over`: an operator decides which store owns a prefix.
 
-use archive::{Claim, TimelineId};
+use backup::{Claim, TimelineId};
 use clap::{ArgGroup, Args};
 
 use super::BucketArgs;

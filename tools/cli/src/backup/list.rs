@@ -1,6 +1,6 @@
 //! `sternpost backup list`: what can be restored, from the names of the objects. It needs no key.
 
-use archive::{Catalog, Point, StoredObject, TimelineObjects};
+use backup::{Catalog, Point, StoredObject, TimelineObjects};
 use serde_json::{Value, json};
 
 use super::size;

@@ -13,13 +13,13 @@ mod source;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use archive::{Catalog, Moment, RestoreRequest, TimelineId};
+use backup::{Catalog, Moment, RestoreRequest, TimelineId};
 use clap::{Args, Subcommand};
 use rpc_wire::status;
 use storage::Revision;
 use text::size::text as size;
-use tools_history_client::pb;
-use tools_history_client::when::{self, When};
+use tools_undo::pb;
+use tools_undo::when::{self, When};
 
 use crate::client::{self, Connection};
 use crate::console::conclude_with_figures;

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use archive::{ArchiveError, Bucket, Catalog, OwnerFault, TimelineId};
+use backup::{BackupError, Bucket, Catalog, OwnerFault, TimelineId};
 use rpc_wire::pb::etcdserverpb::{MemberListRequest, MemberListResponse};
-use tools_history_client::ApiClient;
+use tools_undo::ApiClient;
 
 /// A running owner answers another store's question within this time.
 const ANSWER_WAIT: Duration = Duration::from_secs(3);
 
 /// As `Catalog::owner_fault`, but gives the owner time to answer an open question. Errors: `Bucket`.
-pub(super) fn lasting_fault(bucket: &Bucket, catalog: &Catalog) -> Result<Option<OwnerFault>, ArchiveError> {
+pub(super) fn lasting_fault(bucket: &Bucket, catalog: &Catalog) -> Result<Option<OwnerFault>, BackupError> {
     let fault = catalog.owner_fault();
     if let Some(OwnerFault::Applicant(_)) = fault {
         std::thread::sleep(ANSWER_WAIT);
@@ -36,7 +36,7 @@ pub(super) fn foreign_cluster(
     catalog: &Catalog,
     timeline: TimelineId,
     cluster: &str,
-) -> Result<Option<String>, ArchiveError> {
+) -> Result<Option<String>, BackupError> {
     let Some((owner, _)) = bucket.origin_of(timeline)?.filter(|(owner, _)| owner != cluster) else { return Ok(None) };
     let mut family = BTreeSet::from([timeline]);
     // A timeline sorts after its parent.

@@ -2,15 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use archive::{
-    ArchiveError, Catalog, Download, Moment, Reader, RestorePlan, RestoreRequest, TemporaryStore, TimelineId,
+use backup::{
+    BackupError, Catalog, Download, Moment, Reader, RestorePlan, RestoreRequest, TemporaryStore, TimelineId,
     TimelinePart,
 };
 use clap::Args;
 use storage::fs::RealFs;
 use storage::{Environment, Import, Keyspace, Options, SnapshotFile};
-use tools_history_client::when::{self, When};
-use tools_history_client::{ApiClient, KubeRegistry, Splice, pb};
+use tools_undo::when::{self, When};
+use tools_undo::{ApiClient, KubeRegistry, Splice, pb};
 
 use super::source::{BackupSource, ProgressLines, SourceFlags, TIMELINE_HELP, explain};
 use super::{check_dating, moment_from, now_ms, owner};
@@ -202,7 +202,7 @@ fn check_owner(
     Ok(())
 }
 
-fn restore(reader: &Reader<'_>, download: &Download, need: &PastNeed) -> Result<ApiClient, ArchiveError> {
+fn restore(reader: &Reader<'_>, download: &Download, need: &PastNeed) -> Result<ApiClient, BackupError> {
     open_temporary(reader.scratch, |dir, options, environment| {
         download.restore_history(dir, &|key| is_wanted(need, key), options, environment)
     })
@@ -275,7 +275,7 @@ fn choice(
 }
 
 /// The oldest full snapshot after the last hole of the last timeline.
-fn beginning(source: &BackupSource, catalog: &Catalog, of_timeline: &RestoreRequest) -> Result<Moment, ArchiveError> {
+fn beginning(source: &BackupSource, catalog: &Catalog, of_timeline: &RestoreRequest) -> Result<Moment, BackupError> {
     let mut timelines = of_timeline.timelines(catalog).filter(|timeline| timeline.fulls().next().is_some());
     let Some(last) = timelines.next_back() else { return Ok(Moment::Newest) };
     let mut spans = source.bucket.objects_of(last, TimelinePart::default())?.spans();

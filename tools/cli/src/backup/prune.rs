@@ -1,9 +1,9 @@
 //! `sternpost backup prune`: deletes what only earlier moments need, and says what the bucket keeps of it.
 
-use archive::{ArchiveError, Bucket, Catalog, Moment, Pruning, PruningOutcome, Retention, TimelineId};
+use backup::{BackupError, Bucket, Catalog, Moment, Pruning, PruningOutcome, Retention, TimelineId};
 use clap::Args;
 use serde_json::json;
-use tools_history_client::when::{self, When};
+use tools_undo::when::{self, When};
 
 use super::{BucketArgs, moment, now_ms, source, with_forms};
 use crate::console::{conclude, conclude_with_figures};
@@ -65,7 +65,7 @@ pub(super) fn run(args: &PruneArgs) -> Result<(), CommandError> {
 }
 
 /// The retention of the newest object that will be deleted, whose lock ends last.
-fn retention(bucket: &Bucket, outline: &Catalog, pruning: &Pruning) -> Result<Retention, ArchiveError> {
+fn retention(bucket: &Bucket, outline: &Catalog, pruning: &Pruning) -> Result<Retention, BackupError> {
     let of_newest = |catalog: &Catalog| {
         let newest = pruning.needless(catalog).into_iter().max_by_key(|object| object.name.end.time_ms);
         newest.map_or(Ok(Retention::None), |object| bucket.retention(&object.name))

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use archive::{
-    ArchiveError, Bucket, Catalog, Download, Identities, Moment, Point, Progress, Reader, RestorePlan, RestoreReport,
+use backup::{
+    BackupError, Bucket, Catalog, Download, Identities, Moment, Point, Progress, Reader, RestorePlan, RestoreReport,
     RestoreRequest, TimelineId, TimelineParent,
 };
 use clap::{Args, value_parser};
@@ -12,7 +12,7 @@ use rpc_state::backup::timeline_file::{self, TimelineRecord};
 use storage::dir::{Contents, blocks_restore, inspect};
 use storage::fs::RealFs;
 use storage::{Environment, RecoveredState};
-use tools_history_client::when::{self, When};
+use tools_undo::when::{self, When};
 
 use super::bump::{Bump, Raise};
 use super::source::{ProgressLines, TIMELINE_HELP, explain};
@@ -74,7 +74,7 @@ pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
     let restore = DirectoryRestore { bucket: &source.bucket, identities: &source.identities, dir, bump, scratch };
     eprintln!("restoring {}", describe(choice.at));
     let catalog = source.catalog()?;
-    if let (Err(_), archive::Moment::Time(time_ms)) = (check_dating(&catalog, timeline, choice.at), choice.at) {
+    if let (Err(_), backup::Moment::Time(time_ms)) = (check_dating(&catalog, timeline, choice.at), choice.at) {
         // An outline lacks the incrementals between two full snapshots, which tell when the clock jumped.
         let complete = source.bucket.complete(catalog.clone(), time_ms).map_err(|error| error.to_string())?;
         check_dating(&complete, timeline, choice.at)?;
@@ -83,10 +83,10 @@ pub(super) fn run(args: &RestoreArgs) -> Result<String, CommandError> {
     let restored = restore.run(&catalog, &choice, &mut |event| progress.show(event));
     drop(progress);
     let (download, report, raise) = restored.map_err(|error| match error {
-        ArchiveError::Damaged { .. } if !choice.until_damage => {
+        BackupError::Damaged { .. } if !choice.until_damage => {
             format!("{error}; --until-damage restores what comes before").into()
         }
-        ArchiveError::Storage(storage::Error::NoSpace) => {
+        BackupError::Storage(storage::Error::NoSpace) => {
             format!("{error} in {}; remove that directory, and restore to a larger volume", dir.display()).into()
         }
         other => explain(other),
@@ -149,7 +149,7 @@ impl DirectoryRestore<'_> {
         catalog: &Catalog,
         choice: &RestoreRequest,
         progress: &mut dyn FnMut(Progress<'_>),
-    ) -> Result<(Download, RestoreReport, Raise), ArchiveError> {
+    ) -> Result<(Download, RestoreReport, Raise), BackupError> {
         self.check_directory()?;
         let plan = RestorePlan::of(self.bucket, catalog, choice)?;
         let scratch = scratch::choose_directory(self.dir, self.scratch, &plan)?;
@@ -163,7 +163,7 @@ impl DirectoryRestore<'_> {
         // The timeline that the store begins names this one as its parent.
         let parent = TimelineParent { timeline: download.timeline, revision: download.end().revision };
         timeline_file::write(self.dir, &TimelineRecord::Restored(parent)).map_err(|error| {
-            ArchiveError::Refused(format!(
+            BackupError::Refused(format!(
                 "cannot write into {}: {error}; remove it, and restore again",
                 self.dir.display()
             ))
@@ -172,18 +172,18 @@ impl DirectoryRestore<'_> {
     }
 
     /// Spares the user a download that the import would refuse.
-    fn check_directory(&self) -> Result<(), ArchiveError> {
+    fn check_directory(&self) -> Result<(), BackupError> {
         let dir = self.dir;
         let state = inspect(&RealFs, dir).readable()?;
         if state.contents == Contents::Creating {
-            return Err(ArchiveError::Refused(format!(
+            return Err(BackupError::Refused(format!(
                 "{} has the files of a first start that did not end; stop that server, and move them away",
                 dir.display()
             )));
         }
 
         if state.is_store() || (!state.has_identity() && blocks_restore(&RealFs, dir)) {
-            return Err(ArchiveError::Refused(format!(
+            return Err(BackupError::Refused(format!(
                 "{} is not empty; choose a missing or empty directory",
                 dir.display()
             )));

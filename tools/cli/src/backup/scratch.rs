@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use archive::{ArchiveError, RestorePlan};
+use backup::{BackupError, RestorePlan};
 use storage::fs::{FileSystem, RealFs};
 
 /// The data directory is expected to take at most this many times the size of the full snapshot.
@@ -11,7 +11,7 @@ const DATA_FACTOR: u64 = 4;
 
 /// `chosen` if it is given. Otherwise the volume of `dir`, or `$TMPDIR` if that is set and the volume is tight.
 /// Errors: `Refused`, with the bytes that are needed.
-pub(super) fn choose_directory(dir: &Path, chosen: Option<&Path>, plan: &RestorePlan) -> Result<PathBuf, ArchiveError> {
+pub(super) fn choose_directory(dir: &Path, chosen: Option<&Path>, plan: &RestorePlan) -> Result<PathBuf, BackupError> {
     let beside = dir.ancestors().find(|dir| dir.is_dir()).unwrap_or(Path::new("."));
     let free = |temp_dir: &Path| RealFs.volume(temp_dir).map(|volume| volume.free);
     let with_data = plan.bytes.saturating_add(plan.full_bytes.saturating_mul(DATA_FACTOR));
@@ -24,21 +24,21 @@ pub(super) fn choose_directory(dir: &Path, chosen: Option<&Path>, plan: &Restore
     let temp_dir = chosen.or(other.as_deref()).unwrap_or(beside);
     match free(temp_dir) {
         Ok(free) if free >= plan.bytes => check_data_fits(beside, temp_dir, plan).map(|()| temp_dir.to_owned()),
-        Ok(free) => Err(ArchiveError::Refused(format!(
+        Ok(free) => Err(BackupError::Refused(format!(
             "the restore needs about {} bytes for temporary files, and {} has {free} bytes free; \
              name a larger volume with --temp-dir or TMPDIR",
             plan.bytes,
             temp_dir.display()
         ))),
         Err(error) => {
-            Err(ArchiveError::Refused(format!("cannot use {} for temporary files: {error}", temp_dir.display())))
+            Err(BackupError::Refused(format!("cannot use {} for temporary files: {error}", temp_dir.display())))
         }
     }
 }
 
 /// The size of the data is known only after the import. But it rarely compresses better than in the backup, so a volume
 /// that cannot take it at that size is refused.
-fn check_data_fits(beside: &Path, temp_dir: &Path, plan: &RestorePlan) -> Result<(), ArchiveError> {
+fn check_data_fits(beside: &Path, temp_dir: &Path, plan: &RestorePlan) -> Result<(), BackupError> {
     let device = |dir: &Path| dir.metadata().map(|found| found.dev()).ok();
     let (needed, remedy) = if device(beside) == device(temp_dir) {
         (plan.bytes.saturating_add(plan.full_bytes), "put the temporary files on another with --temp-dir")
@@ -47,7 +47,7 @@ fn check_data_fits(beside: &Path, temp_dir: &Path, plan: &RestorePlan) -> Result
     };
 
     match RealFs.volume(beside) {
-        Ok(volume) if volume.free < needed => Err(ArchiveError::Refused(format!(
+        Ok(volume) if volume.free < needed => Err(BackupError::Refused(format!(
             "the restore needs about {needed} bytes of space in {}, which has {} bytes free; enlarge the volume, or {remedy}",
             beside.display(),
             volume.free

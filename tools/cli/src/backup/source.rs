@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use archive::{ArchiveError, Bucket, BucketSettings, Catalog, Identities, Progress};
+use backup::{BackupError, Bucket, BucketSettings, Catalog, Identities, Progress};
 use clap::Args;
 use rpc_state::backup::bucket_settings;
 
@@ -61,14 +61,14 @@ impl BackupSource {
     }
 }
 
-fn report_retry(error: &ArchiveError) {
+fn report_retry(error: &BackupError) {
     eprintln!("sternpost: {error}; trying again for three minutes");
 }
 
 /// The error with its remedy.
-pub(super) fn explain(error: ArchiveError) -> CommandError {
+pub(super) fn explain(error: BackupError) -> CommandError {
     match error {
-        ArchiveError::WrongIdentity(_) => format!("{error}; give the private key with --identity FILE").into(),
+        BackupError::WrongIdentity(_) => format!("{error}; give the private key with --identity FILE").into(),
         other => other.to_string().into(),
     }
 }

@@ -13,8 +13,8 @@ use rpc_wire::status::{self, Denial};
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::Channel;
-use tools_history_client::dial::{AWAIT_START, Target, innermost};
-use tools_history_client::{ApiClient, ClientError};
+use tools_undo::dial::{AWAIT_START, Target, innermost};
+use tools_undo::{ApiClient, ClientError};
 use tower::{BoxError, ServiceExt, service_fn};
 
 use super::advice::with_flags;
@@ -235,7 +235,7 @@ mod tests {
     use tokio::sync::Notify;
 
     use super::*;
-    use tools_history_client::dial::{DialFlags, Trust};
+    use tools_undo::dial::{DialFlags, Trust};
 
     #[derive(Clone, Copy, Debug)]
     struct MockMember {

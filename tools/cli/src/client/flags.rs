@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use rpc_wire::pb::etcdserverpb::AuthenticateRequest;
 use tonic::metadata::AsciiMetadataValue;
-use tools_history_client::dial::{DialFlags, Target, Trust};
+use tools_undo::dial::{DialFlags, Target, Trust};
 
 use super::password_prompt;
 use super::timeouts::TimeoutFlags;

@@ -21,14 +21,14 @@ use rpc_wire::status;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use tonic::Status;
-use tools_history_client::{ApiClient, ClientError, pb};
+use tools_undo::{ApiClient, ClientError, pb};
 
 use crate::error::{CommandError, note};
 use endpoint::ChosenEndpoint;
 
 pub(crate) use flags::{Connection, HEADING, LoginFlags};
 pub(crate) use resumption::Resumption;
-pub(crate) use tools_history_client::dial::{DialFailure, Target};
+pub(crate) use tools_undo::dial::{DialFailure, Target};
 
 /// By default, a call fails after this long without its reply.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,9 +1,7 @@
 //! The arguments that the commands on kept history share: the keys, the source of old versions, and how values print.
 
 use clap::Args;
-use tools_history_client::{
-    ApiClient, KeySelection, KubeRegistry, RevisionSet, RevisionSetError, TypedName, one_key, when,
-};
+use tools_undo::{ApiClient, KeySelection, KubeRegistry, RevisionSet, RevisionSetError, TypedName, one_key, when};
 
 use crate::arguments::chosen_prefix;
 use crate::client::{Connection, HEADING};

@@ -1,7 +1,7 @@
 //! `sternpost history` for several keys: prints each batch of changes with its undo command below it.
 
 use objects::escaped_line;
-use tools_history_client::{BatchEntry, ChangeBatch, ChangeList, ChangeStory, NearbyChanges, pb};
+use tools_undo::{BatchEntry, ChangeBatch, ChangeList, ChangeStory, NearbyChanges, pb};
 
 use super::HistoryRun;
 use super::listing::{NOT_KEPT, print_date};

@@ -2,7 +2,7 @@
 
 use objects::escaped_line;
 use storage::shell::quoted;
-use tools_history_client::{DeletedGroup, Deletions, HistoryExtent, SuggestedUndo, UndoTarget, pb, when};
+use tools_undo::{DeletedGroup, Deletions, HistoryExtent, SuggestedUndo, UndoTarget, pb, when};
 
 use super::HistoryRun;
 use crate::columns::{self, Align};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rpc_wire::status;
 use tokio::time::sleep;
-use tools_history_client::{ClientError, pb};
+use tools_undo::{ClientError, pb};
 
 use super::HistoryRun;
 use crate::client::{self, Resumption};

@@ -4,7 +4,7 @@ use std::io::{IsTerminal, stdin};
 
 use clap::{ArgGroup, Args};
 use serde_json::json;
-use tools_history_client::pb;
+use tools_undo::pb;
 
 use super::HistoryRequest;
 use super::arguments::{KeyChoice, OneKey, ServerFlags};

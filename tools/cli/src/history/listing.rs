@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 
 use clap::{ArgGroup, Args, value_parser};
 use objects::{FieldChange, escaped_line};
-use tools_history_client::when::{self, When};
-use tools_history_client::{ChangeStory, Deletions, HistoryExtent, LastChangeKind, pb};
+use tools_undo::when::{self, When};
+use tools_undo::{ChangeStory, Deletions, HistoryExtent, LastChangeKind, pb};
 
 use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
 use super::{ChangeView, HistoryRequest, HistoryRun, StatusView, deleted, follow, snapshot};

@@ -18,8 +18,8 @@ use std::path::Path;
 use objects::{FieldChange, escaped_line};
 use rpc_wire::status;
 use tonic::Status;
-use tools_history_client::when::{self, When};
-use tools_history_client::{ClientError, HistoryExtent, KeySelection, KubeRegistry, SeveralClusters, pb};
+use tools_undo::when::{self, When};
+use tools_undo::{ClientError, HistoryExtent, KeySelection, KubeRegistry, SeveralClusters, pb};
 
 use crate::arguments::{Format, WithSources, spelt};
 use crate::backup::past::{self, PastFlags, PastNeed};

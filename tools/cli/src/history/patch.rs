@@ -1,7 +1,7 @@
 //! `sternpost undo -o patch`: prints a plan as kubectl commands. All other text goes to stderr.
 
 use objects::escaped_line;
-use tools_history_client::UndoPlan;
+use tools_undo::UndoPlan;
 
 use super::HistoryRun;
 use crate::console::{counted, print};

@@ -1,8 +1,8 @@
 //! The commands on kept history at a replica: they say what it lacks, and an undo writes to its etcd.
 
 use rpc_wire::pb::etcdserverpb::{MemberListRequest, MemberListResponse, TxnRequest, TxnResponse};
-use tools_history_client::pb;
-use tools_history_client::pb::replica::State;
+use tools_undo::pb;
+use tools_undo::pb::replica::State;
 
 use super::HistoryRequest;
 use crate::client::Client;

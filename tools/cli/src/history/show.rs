@@ -4,7 +4,7 @@ use std::io::{IsTerminal, stdout};
 
 use clap::{ArgGroup, Args};
 use objects::{ReadableValue, escaped_json, escaped_text};
-use tools_history_client::when::{self, When};
+use tools_undo::when::{self, When};
 
 use super::HistoryRequest;
 use super::arguments::{OneKey, ServerFlags, after_help};

@@ -6,8 +6,8 @@
 use std::path::Path;
 
 use rpc_wire::status;
-use tools_history_client::when::{self, When};
-use tools_history_client::{ApiClient, ClientError, KeySelection, KubeRegistry, Splice, SuggestedRetry, pb};
+use tools_undo::when::{self, When};
+use tools_undo::{ApiClient, ClientError, KeySelection, KubeRegistry, Splice, SuggestedRetry, pb};
 
 use super::undo_request::UndoRequest;
 use super::{HistoryRequest, HistoryRun};

@@ -7,8 +7,8 @@ use std::io::{Write, stderr};
 use clap::{ArgGroup, Args};
 use objects::{escaped_json, escaped_line};
 use serde_json::json;
-use tools_history_client::when::{self, When};
-use tools_history_client::{
+use tools_undo::when::{self, When};
+use tools_undo::{
     ClientError, LastChangeKind, LeasedKeys, Relapse, RevisionSet, SuggestedRetry, UndoCheck, UndoKind, UndoPlan,
     UndoScope,
 };

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::slice;
 
 use bytes::Bytes;
-use tools_history_client::when::{self, When};
-use tools_history_client::{
+use tools_undo::when::{self, When};
+use tools_undo::{
     ChosenChanges, Dependents, HistoryExtent, KeySelection, LastChange, LastChangeKind, RevisionSet, UndoScope,
     UndoTarget,
 };

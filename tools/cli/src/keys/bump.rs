@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rpc_wire::status;
 use tonic::Status;
-use tools_history_client::pb;
+use tools_undo::pb;
 
 use crate::backup::span;
 use crate::client::Client;

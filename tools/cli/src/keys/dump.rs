@@ -4,7 +4,7 @@
 //! compaction passes it, and a failure prints nothing.
 
 use clap::Args;
-use tools_history_client::when::{self, When};
+use tools_undo::when::{self, When};
 
 use super::output::KeyPrinter;
 use super::range::WireRange;

@@ -15,8 +15,8 @@ use rpc_wire::pb::mvccpb::event::EventType;
 use rpc_wire::pb::mvccpb::{Event, KeyValue};
 use rpc_wire::status;
 use tonic::Status;
-use tools_history_client::ClientError;
-use tools_history_client::when::When;
+use tools_undo::ClientError;
+use tools_undo::when::When;
 
 use super::dump::KeysAt;
 use super::pages::RangePages;

@@ -21,7 +21,7 @@ use rpc_wire::status;
 use serde_json::error::Category;
 use serde_json::json;
 use tonic::Status;
-use tools_history_client::LeasedKeys;
+use tools_undo::LeasedKeys;
 
 use super::bump::{self, BumpRefusal, SYSTEM_NAMESPACE};
 use super::cluster_prefixes::ClusterPrefixes;

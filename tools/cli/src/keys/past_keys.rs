@@ -2,8 +2,8 @@
 
 use objects::escaped_line;
 use objects::keys::Ephemeral;
-use tools_history_client::when::When;
-use tools_history_client::{ApiClient, pb};
+use tools_undo::when::When;
+use tools_undo::{ApiClient, pb};
 
 use super::dump::KeysAt;
 use super::range::WireRange;

@@ -3,7 +3,7 @@
 use objects::{ReadableValue, escaped_json, escaped_line};
 use rpc_wire::pb::mvccpb::KeyValue;
 use serde_json::Value;
-use tools_history_client::is_secret;
+use tools_undo::is_secret;
 
 use super::output::{KeyPrinter, Shown};
 use crate::columns::{self, Align};

@@ -7,8 +7,8 @@
 use objects::escaped_line;
 use storage::shell;
 use tonic::Status;
-use tools_history_client::pb;
-use tools_history_client::when::When;
+use tools_undo::pb;
+use tools_undo::when::When;
 
 use super::range::{RangeArgs, WireRange};
 use crate::client::{self, Client};

@@ -9,7 +9,7 @@ use rpc_wire::pb::etcdserverpb::{CompactionRequest, CompactionResponse, RangeReq
 use rpc_wire::status;
 use serde_json::json;
 use tokio::time::sleep;
-use tools_history_client::pb::{OverviewRequest, OverviewSpace, ResolveRequest, ResolveResponse};
+use tools_undo::pb::{OverviewRequest, OverviewSpace, ResolveRequest, ResolveResponse};
 
 use super::{history_advice, is_nearly_full, is_notable, lacks_space, likely_old_bytes, space, work_timeout};
 use crate::arguments::natural;

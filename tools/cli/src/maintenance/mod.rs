@@ -7,7 +7,7 @@ pub(super) mod defrag;
 use std::time::Duration;
 
 use rpc_wire::pb::etcdserverpb::StatusResponse;
-use tools_history_client::pb;
+use tools_undo::pb;
 
 use crate::client::{Client, timeouts};
 

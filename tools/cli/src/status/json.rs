@@ -2,7 +2,7 @@
 
 use objects::escaped_json;
 use serde_json::{Value, json};
-use tools_history_client::pb;
+use tools_undo::pb;
 
 use super::{StoreReport, alarms, live_bytes, role, state};
 use crate::client::Client;

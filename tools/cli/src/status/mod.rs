@@ -7,7 +7,7 @@ mod screen;
 use clap::Args;
 use rpc_wire::pb::etcdserverpb::StatusResponse;
 use rpc_wire::status;
-use tools_history_client::pb;
+use tools_undo::pb;
 
 use crate::client::{self, Client, Connection};
 use crate::colour::{GREEN, RED, YELLOW, paint};

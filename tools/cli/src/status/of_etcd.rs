@@ -2,8 +2,8 @@
 
 use futures_util::future::join_all;
 use rpc_wire::pb::etcdserverpb::{Member, StatusResponse};
-use tools_history_client::pb;
-use tools_history_client::pb::overview_member::State;
+use tools_undo::pb;
+use tools_undo::pb::overview_member::State;
 
 use super::{alarms, grave};
 use crate::client::Client;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use objects::escaped_line;
 use text::size;
-use tools_history_client::{pb, when};
+use tools_undo::{pb, when};
 
 use super::{StoreReport, alarms, live_bytes, role, state};
 use crate::backup::span;

@@ -1,6 +1,6 @@
 //! Fetches tables from a server.
 
-use tools_history_client::pb;
+use tools_undo::pb;
 
 use super::view;
 use crate::client::{self, Client};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
-use tools_history_client::{pb, when};
+use tools_undo::{pb, when};
 
 use super::feed;
 use super::render::{self, Viewport};

@@ -13,7 +13,7 @@ use clap::{Args, value_parser};
 use rpc_state::traffic::WINDOW_SECONDS;
 use text::duration;
 use tokio::time::sleep;
-use tools_history_client::{pb, top_json};
+use tools_undo::{pb, top_json};
 
 use crate::arguments::{Format, chosen_prefix, formats};
 use crate::client::{self, Client, Connection, HEADING};

@@ -3,8 +3,8 @@
 use objects::escaped_line;
 use rpc_state::traffic::WINDOW_SECONDS;
 use text::size::text as bytes;
-use tools_history_client::pb::top_member::State;
-use tools_history_client::pb::{self, TopOrder};
+use tools_undo::pb::top_member::State;
+use tools_undo::pb::{self, TopOrder};
 
 use super::view::{self, GROUPINGS, ORDERS, name_of};
 use crate::columns::{self, Align};

@@ -1,6 +1,6 @@
 //! The groupings and orders under their names, and the request that the flags mean.
 
-use tools_history_client::pb::{TopGrouping, TopOrder, TopRequest};
+use tools_undo::pb::{TopGrouping, TopOrder, TopRequest};
 
 use super::TopArgs;
 
