@@ -55,7 +55,7 @@ mod reading;
 mod tests;
 mod writing;
 
-pub use bucket::{Bucket, BucketSettings, ClaimLog, Retention, TimelinePart};
+pub use bucket::{Bucket, BucketSettings, ClaimLog, DeletionRemains, TimelinePart};
 pub use catalog::{Catalog, Hole, Span, StoredObject, TimelineObjects};
 pub use error::BackupError;
 pub use format::claim::Claim;

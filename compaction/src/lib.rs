@@ -10,7 +10,7 @@
 //!
 //! | rule | decides |
 //! |---|---|
-//! | [`Retention`], [`Progress`] | the revision for `Keyspace::compact`; `Progress` records the results |
+//! | [`CompactionSchedule`], [`Progress`] | the revision for `Keyspace::compact`; `Progress` records the results |
 //! | [`is_near_limit`], [`SparedRevisions`] | whether a store is nearly full, and which revisions are too young to compact |
 //! | [`Shrinking`] | when to call `Keyspace::defragment` or `flush` |
 //! | [`Scrubbing`] | when and how fast to call `scrub_step`, which looks for corruption |
@@ -29,6 +29,6 @@ pub mod space;
 
 pub use early::{SparedRevisions, is_near_limit};
 pub use progress::Progress;
-pub use retention::{Policy, Retention};
+pub use retention::{CompactionSchedule, Policy};
 pub use scrub::Scrubbing;
 pub use shrink::{Proposal, Shrinking, Sizes};

@@ -1,6 +1,6 @@
 //! The retention of automatic compaction: which revisions stay readable, by age or by number.
 //!
-//! [`Retention`] only computes the revision to compact at. The caller passes in the time and the current revision, and
+//! The schedule only computes the revision to compact at. The caller passes in the time and the current revision, and
 //! compacts. The store's own compactor calls `expired` once per `round`. `sample` and `compacted` follow etcd's slower
 //! schedule, for programs that compact by themselves.
 
@@ -31,7 +31,7 @@ pub enum Policy {
 /// By age, the revision is sampled ten times per period, and at least ten times per hour. A revision is proposed again
 /// only if its compaction has failed.
 #[derive(Debug)]
-pub struct Retention {
+pub struct CompactionSchedule {
     policy: Policy,
     /// The sampled revisions, with their times.
     ages: RevisionAges,
@@ -50,15 +50,15 @@ const SAMPLES: u32 = 10;
 /// The shortest interval between two rounds of the store's own compactor.
 const ROUND_MIN: Duration = Duration::from_secs(1);
 
-impl Retention {
+impl CompactionSchedule {
     /// Starts at `now`, which may come from any monotonic clock.
-    pub fn new(policy: Policy, now: Duration) -> Retention {
+    pub fn new(policy: Policy, now: Duration) -> CompactionSchedule {
         let first = match policy {
             Policy::KeepAll => Duration::ZERO,
             Policy::Age(period) => period,
             Policy::Revisions(_) => BY_NUMBER,
         };
-        Retention { policy, ages: RevisionAges::default(), next: now.saturating_add(first), done: Revision(0) }
+        CompactionSchedule { policy, ages: RevisionAges::default(), next: now.saturating_add(first), done: Revision(0) }
     }
 
     /// Records the current revision. Returns the newest revision that is older than the retention, or 0.
@@ -116,7 +116,7 @@ mod tests {
 
     /// Samples at every interval for `minutes`, at ten revisions a minute. Returns each proposal with its minute.
     fn proposals(policy: Policy, minutes: u64) -> Vec<(u64, i64)> {
-        let mut retention = Retention::new(policy, Duration::ZERO);
+        let mut retention = CompactionSchedule::new(policy, Duration::ZERO);
         let Some(interval) = retention.interval() else { return Vec::new() };
         let mut now = Duration::ZERO;
         let mut all = Vec::new();
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn an_idle_store_is_cut_once() {
-        let mut retention = Retention::new(Policy::Age(Duration::from_secs(60)), Duration::ZERO);
+        let mut retention = CompactionSchedule::new(Policy::Age(Duration::from_secs(60)), Duration::ZERO);
         let proposed: Vec<Revision> = (0..600)
             .filter_map(|second| {
                 let now = Duration::from_secs(second);
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_proposal_that_failed_is_made_again_at_the_next_sample() {
-        let mut retention = Retention::new(Policy::Revisions(10), Duration::ZERO);
+        let mut retention = CompactionSchedule::new(Policy::Revisions(10), Duration::ZERO);
         let later = |minutes: u64| Duration::from_secs(60 * minutes);
         assert_eq!(retention.sample(later(5), Revision(30)), Some(Revision(20)));
         assert_eq!(retention.sample(later(10), Revision(40)), Some(Revision(30)));

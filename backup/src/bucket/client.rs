@@ -17,7 +17,7 @@ use tracing::warn;
 
 use super::clouds::CloudClient;
 use super::guards::Outages;
-use super::retention::Retention;
+use super::retention::DeletionRemains;
 use super::{CallError, ListVisitor, ListedObject, ObjectSize, ObjectStorage, PartUpload, retry};
 use crate::error::BackupError;
 
@@ -202,12 +202,12 @@ impl ObjectStorage for BlockingClient {
         })
     }
 
-    fn retention(&self, path: &str) -> Result<Retention, CallError> {
+    fn retention(&self, path: &str) -> Result<DeletionRemains, CallError> {
         let options = GetOptions { head: true, ..GetOptions::default() };
         self.wait(ANSWER_TIMEOUT, async {
             match unless_missing(self.store.get_opts(&self.path(path), options).await) {
-                Err(object_store::Error::PermissionDenied { .. }) => Ok(Retention::None),
-                found => Ok(found?.map_or(Retention::None, |found| as_metadata::read(&found.attributes))),
+                Err(object_store::Error::PermissionDenied { .. }) => Ok(DeletionRemains::None),
+                found => Ok(found?.map_or(DeletionRemains::None, |found| as_metadata::read(&found.attributes))),
             }
         })
     }
@@ -381,7 +381,7 @@ pub(super) mod as_metadata {
     use http::{HeaderMap, HeaderValue};
     use object_store::{Attribute, Attributes};
 
-    use super::Retention;
+    use super::DeletionRemains;
 
     const HEADER: &str = "x-amz-meta-sternpost-locked-until";
     const NAME: &str = "sternpost-locked-until";
@@ -394,10 +394,10 @@ pub(super) mod as_metadata {
         }
     }
 
-    pub(in crate::bucket) fn read(attributes: &Attributes) -> Retention {
-        let Some(until) = attributes.get(&Attribute::Metadata(NAME.into())) else { return Retention::None };
+    pub(in crate::bucket) fn read(attributes: &Attributes) -> DeletionRemains {
+        let Some(until) = attributes.get(&Attribute::Metadata(NAME.into())) else { return DeletionRemains::None };
         let until_ms = until.parse::<jiff::Timestamp>().ok().and_then(|time| time.as_millisecond().try_into().ok());
-        until_ms.map_or(Retention::Version, Retention::LockedVersion)
+        until_ms.map_or(DeletionRemains::Version, DeletionRemains::LockedVersion)
     }
 }
 

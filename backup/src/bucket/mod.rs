@@ -30,7 +30,7 @@ use crate::format::name::ObjectName;
 pub use claims::ClaimLog;
 use directory::BucketDirectory;
 pub use listing::TimelinePart;
-pub use retention::Retention;
+pub use retention::DeletionRemains;
 use retry::CallError;
 
 /// Where a backup lies. It has no `Debug`, which would show the keys in `variables`.
@@ -55,7 +55,7 @@ pub(crate) trait ObjectStorage: Debug + Send + Sync {
     /// `None` if there is no such object. The reader's errors wrap a `CallError` or an `BackupError`.
     fn get(&self, path: &str, offset: u64) -> Result<Option<Box<dyn Read + Send>>, CallError>;
     fn size(&self, path: &str) -> Result<ObjectSize, CallError>;
-    fn retention(&self, path: &str) -> Result<Retention, CallError>;
+    fn retention(&self, path: &str) -> Result<DeletionRemains, CallError>;
     /// Visits the objects below a folder whose paths sort after `after`, until `visit` breaks or fails.
     fn list(&self, folder: &str, after: Option<&str>, visit: &mut ListVisitor<'_>) -> Result<(), CallError>;
     /// The names of the folders right below a folder; `""` is the prefix.

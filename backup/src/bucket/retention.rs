@@ -8,7 +8,7 @@ use crate::format::name::ObjectName;
 /// What a bucket keeps of an object that it has agreed to delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Retention {
+pub enum DeletionRemains {
     /// Nothing, as far as the credentials can see.
     None,
     /// A noncurrent version, which a lifecycle rule can expire.
@@ -19,7 +19,7 @@ pub enum Retention {
 
 impl Bucket {
     /// Asks for one object, which must not be deleted yet. Errors: `Bucket`.
-    pub fn retention(&self, name: &ObjectName) -> Result<Retention, BackupError> {
+    pub fn retention(&self, name: &ObjectName) -> Result<DeletionRemains, BackupError> {
         Ok(self.storage.retention(&name.path())?)
     }
 }

@@ -40,7 +40,7 @@ enum Request {
     Renewal(Pending<Option<i64>>),
 }
 
-pub(crate) struct Call {
+pub(crate) struct ClientCall {
     nth: usize,
     deadline: Duration,
     request: Request,
@@ -71,7 +71,7 @@ impl World {
     }
 
     fn call(&mut self, nth: usize, time_limit: Duration, request: Request) {
-        self.calls.push(Call { nth, deadline: self.time.now() + time_limit, request });
+        self.calls.push(ClientCall { nth, deadline: self.time.now() + time_limit, request });
     }
 
     /// Begins the calls of one tick.
@@ -119,13 +119,13 @@ impl World {
         self.calls.iter().any(|call| matches!(call.request, Request::Write(..)))
     }
 
-    fn give_up(&mut self, call: Call) {
+    fn give_up(&mut self, call: ClientCall) {
         if let Request::Write(id, _) = call.request {
             self.ledger.tell(id, Told::Unknown(self.time.now()));
         }
     }
 
-    fn take_answer(&mut self, call: &mut Call) -> Option<()> {
+    fn take_answer(&mut self, call: &mut ClientCall) -> Option<()> {
         let machine = &self.machines[call.nth];
         let is_checked = machine.condition != Condition::Odd;
         match &mut call.request {

@@ -6,7 +6,7 @@ use cluster::guards::identity::ServerIdentity;
 use kit::Rng;
 use storage::{Error, MemberId, Revision};
 
-use crate::callers::{Call, Load};
+use crate::callers::{ClientCall, Load};
 use crate::clock::{WorldTime, seconds};
 use crate::flags::{Replacer, ServerFlags};
 use crate::ledger::{Ledger, is_foreign};
@@ -38,7 +38,7 @@ pub(crate) struct World {
     pub(crate) ledger: Ledger,
     pub(crate) load: Load,
     pub(crate) keeps_lease: bool,
-    pub(crate) calls: Vec<Call>,
+    pub(crate) calls: Vec<ClientCall>,
     /// Chooses calls, and what a power cut leaves. The faults have a generator of their own.
     pub(crate) calls_rng: Rng,
     /// The last id that a new member got.

@@ -23,7 +23,7 @@ const INLINE_BYTES_MAX: usize = 64;
 const SEEK_PAGES: u64 = 3;
 
 #[derive(Clone, Copy, Debug)]
-enum Call {
+enum YearCall {
     List,
     ListKeys,
     ListWithLimit,
@@ -39,19 +39,19 @@ enum Call {
     FindPredecessor,
 }
 
-impl Call {
-    const ALL: [Call; 11] = [
-        Call::List,
-        Call::ListKeys,
-        Call::ListWithLimit,
-        Call::Count,
-        Call::GetPresent,
-        Call::GetAbsent,
-        Call::CompareKey,
-        Call::CompareRange,
-        Call::DeletePrefix,
-        Call::FindLeader,
-        Call::FindPredecessor,
+impl YearCall {
+    const ALL: [YearCall; 11] = [
+        YearCall::List,
+        YearCall::ListKeys,
+        YearCall::ListWithLimit,
+        YearCall::Count,
+        YearCall::GetPresent,
+        YearCall::GetAbsent,
+        YearCall::CompareKey,
+        YearCall::CompareRange,
+        YearCall::DeletePrefix,
+        YearCall::FindLeader,
+        YearCall::FindPredecessor,
     ];
 
     fn run(self, keyspace: &Keyspace, target: &Target) {
@@ -64,19 +64,19 @@ impl Call {
         let by_creation = RangeRequest { limit: 1, target: SortTarget::Create, ..list.clone() };
 
         match self {
-            Call::List => read(list),
-            Call::ListKeys => read(list.keys_only()),
-            Call::ListWithLimit => read(list.with_limit(1)),
-            Call::Count => read(list.count_only()),
-            Call::GetPresent => assert!(keyspace.get(&target.live[0].key).unwrap().is_some()),
-            Call::GetAbsent => assert!(keyspace.get(&target.absent).unwrap().is_none()),
-            Call::CompareKey => put_if(Compare::missing(&target.absent).unwrap()),
-            Call::CompareRange => {
+            YearCall::List => read(list),
+            YearCall::ListKeys => read(list.keys_only()),
+            YearCall::ListWithLimit => read(list.with_limit(1)),
+            YearCall::Count => read(list.count_only()),
+            YearCall::GetPresent => assert!(keyspace.get(&target.live[0].key).unwrap().is_some()),
+            YearCall::GetAbsent => assert!(keyspace.get(&target.absent).unwrap().is_none()),
+            YearCall::CompareKey => put_if(Compare::missing(&target.absent).unwrap()),
+            YearCall::CompareRange => {
                 put_if(Compare { range: list.range, result: CompareResult::Less, target: CompareTarget::Mod(i64::MAX) })
             }
-            Call::DeletePrefix => drop(keyspace.delete_range(DeleteRange::new(list.range)).wait().unwrap()),
-            Call::FindLeader => read(RangeRequest { order: SortOrder::Ascend, ..by_creation }),
-            Call::FindPredecessor => {
+            YearCall::DeletePrefix => drop(keyspace.delete_range(DeleteRange::new(list.range)).wait().unwrap()),
+            YearCall::FindLeader => read(RangeRequest { order: SortOrder::Ascend, ..by_creation }),
+            YearCall::FindPredecessor => {
                 let filters = Filters { max_create_revision: keyspace.revision().0, ..Filters::default() };
                 read(RangeRequest { order: SortOrder::Descend, filters, ..by_creation });
             }
@@ -97,8 +97,8 @@ impl Call {
         let apart = target.live.iter().filter(|live| live.value.len() > INLINE_BYTES_MAX).count() as u64;
 
         match self {
-            Call::List => of_scan + apart * SEEK_PAGES,
-            Call::GetPresent | Call::GetAbsent | Call::CompareKey => PAGES_SLACK,
+            YearCall::List => of_scan + apart * SEEK_PAGES,
+            YearCall::GetPresent | YearCall::GetAbsent | YearCall::CompareKey => PAGES_SLACK,
             _ => of_scan,
         }
     }
@@ -128,8 +128,8 @@ pub(crate) fn measure(store: &Store, prefixes: &[&str]) -> Vec<Count> {
     let mut counts = Vec::new();
     for prefix in prefixes {
         let target = Target::of(&store.keyspace, prefix);
-        for call in Call::ALL {
-            if matches!(call, Call::GetPresent) && target.live.is_empty() {
+        for call in YearCall::ALL {
+            if matches!(call, YearCall::GetPresent) && target.live.is_empty() {
                 continue;
             }
 

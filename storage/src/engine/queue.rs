@@ -35,20 +35,20 @@ pub(crate) struct Queued {
     pub(crate) bytes: usize,
     pub(crate) reply: Option<oneshot::Sender<Settled>>,
     /// `None` for the store's own commands.
-    pub(crate) called: Option<Call>,
+    pub(crate) called: Option<WaitingCaller>,
 }
 
 /// The state that a waiting caller shares with its queued command.
 #[derive(Clone, Debug)]
-pub(crate) struct Call {
+pub(crate) struct WaitingCaller {
     /// The time of the call on the monotonic clock.
     pub(crate) at: Duration,
     is_withdrawn: Arc<AtomicBool>,
 }
 
-impl Call {
-    pub(crate) fn new(at: Duration) -> Call {
-        Call { at, is_withdrawn: Arc::default() }
+impl WaitingCaller {
+    pub(crate) fn new(at: Duration) -> WaitingCaller {
+        WaitingCaller { at, is_withdrawn: Arc::default() }
     }
 
     /// Records that the caller has given up. The committer then drops the command, unless it has begun.
@@ -88,7 +88,7 @@ impl Queued {
     /// A lease renewal is never dropped. It does no harm when it is late, and may save the lease of a client that has
     /// kept trying.
     pub(crate) fn is_withdrawn(&self, now: Duration) -> bool {
-        let is_late = |call: &Call| now >= call.at + LATE && call.is_withdrawn.load(Ordering::SeqCst);
+        let is_late = |call: &WaitingCaller| now >= call.at + LATE && call.is_withdrawn.load(Ordering::SeqCst);
         self.called.as_ref().is_some_and(is_late) && !self.is_renewal()
     }
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::engine::queue::Call;
+use crate::engine::queue::WaitingCaller;
 use crate::engine::shared::Shared;
 use crate::model::env::Clock;
 use crate::model::error::Error;
@@ -74,7 +74,7 @@ pub(crate) struct WriteTimeouts {
 }
 
 /// Withdraws a write when it is dropped, if it has a call.
-struct Withdrawal<'a>(Option<&'a Call>);
+struct Withdrawal<'a>(Option<&'a WaitingCaller>);
 
 impl WriteTimeouts {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> WriteTimeouts {
@@ -88,7 +88,7 @@ impl WriteTimeouts {
     /// Waits for the outcome of a call. Errors: `OutcomeUnknown` after the timeout.
     pub(crate) async fn limit<T>(
         &self,
-        call: &Call,
+        call: &WaitingCaller,
         length: CommandLength,
         outcome: impl Future<Output = T>,
     ) -> Result<T, Error> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::engine::lease_checkpoints;
 use crate::engine::lease_clock::KeepAlive;
-use crate::engine::queue::Call;
+use crate::engine::queue::WaitingCaller;
 use crate::engine::watchdog::CommandLength;
 use crate::keyspace::Keyspace;
 use crate::keyspace::handles::ServerHandle;
@@ -88,7 +88,7 @@ impl Keyspace {
                     }
                     KeepAlive::Expiring(outcome) => {
                         keyspace.hooks().poke();
-                        let call = Call::new(shared.clock.monotonic());
+                        let call = WaitingCaller::new(shared.clock.monotonic());
                         let outcome = shared.write_timeouts.limit(&call, CommandLength::Unbounded, outcome).await?;
                         // If the lease survives, another renewal overtook the expiry, so retry.
                         if !outcome.map_err(|_| Error::Stopped)?? {

@@ -20,7 +20,7 @@ use crate::model::reply::{OpReply, RangeReply, TxnReply};
 use crate::model::request::{At, Content, KeyRange, Op, RangeEnd, RangeRequest, Txn};
 use crate::model::types::{Revision, RevisionPair};
 use crate::mvcc::apply::txn::{read_only, resolve_at};
-use crate::mvcc::read::ReadKind;
+use crate::mvcc::read::CacheAccess;
 use crate::mvcc::read::range::{RangeReader, Selected};
 use crate::mvcc::read::range_count::Question;
 
@@ -100,7 +100,7 @@ impl ServerHandle<'_> {
     pub fn range_with(self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
         self.0.while_open(|| {
             let selected = self.0.select(request, permit)?;
-            let kind = if request.range.end == RangeEnd::SingleKey { ReadKind::Get } else { ReadKind::Scan };
+            let kind = if request.range.end == RangeEnd::SingleKey { CacheAccess::Get } else { CacheAccess::Scan };
             let cache = self.0.inner.shared.values.for_read(selected.at, kind);
             selected.into_reply(cache, permit)
         })

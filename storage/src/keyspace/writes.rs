@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 
 use tokio::sync::oneshot;
 
-use crate::engine::queue::{Call, QueueSlot, Queued};
+use crate::engine::queue::{QueueSlot, Queued, WaitingCaller};
 use crate::engine::watchdog::CommandLength;
 use crate::keyspace::Keyspace;
 use crate::keyspace::committed::Committed;
@@ -86,7 +86,7 @@ impl Keyspace {
         let bytes = command.bytes_within(self.inner.command_bytes_max.load(Ordering::Relaxed))?;
 
         let (reply, receiver) = oneshot::channel();
-        let call = Call::new(shared.clock.monotonic());
+        let call = WaitingCaller::new(shared.clock.monotonic());
         // One revision of a replica's source may have as many deletions as a range.
         let is_unbounded = command.deletes_many() || self.inner.is_replica;
         let length = if is_unbounded { CommandLength::Unbounded } else { CommandLength::Short };

@@ -208,7 +208,7 @@ fn forgotten_values_leave_the_cache_and_an_earlier_read_cannot_add_them() {
 
     for name in names.iter().cycle().take(9) {
         let found = early.sources.get_live(name.as_bytes(), RevisionPair::last_of(early.current)).unwrap().unwrap();
-        let cache = shared.values.for_read(early.current, crate::mvcc::read::ReadKind::Get);
+        let cache = shared.values.for_read(early.current, crate::mvcc::read::CacheAccess::Get);
         assert_eq!(early.sources.cached_key_value(found, cache).unwrap().value, value(name));
     }
     assert_eq!(cached(&keyspace), ["kept".to_owned()].into());

@@ -13,19 +13,19 @@ use rpc_wire::status;
 use super::grpc_message;
 use super::message_size::Messages;
 use crate::audit::AuditedCall;
-use crate::meters::Call;
+use crate::meters::MeteredCall;
 
 /// The body of a reply, with the call that it answers.
 #[derive(Debug)]
 struct Metered {
     body: Body,
     messages: Messages,
-    call: Call,
+    call: MeteredCall,
     audited: AuditedCall,
 }
 
 /// Counts the reply of a call. A call that failed at once has its code in the head and no body.
-pub(super) fn count(mut call: Call, mut audited: AuditedCall, mut response: Response) -> Response {
+pub(super) fn count(mut call: MeteredCall, mut audited: AuditedCall, mut response: Response) -> Response {
     if end(&mut call, &mut audited, response.headers_mut()) {
         return response;
     }
@@ -33,7 +33,7 @@ pub(super) fn count(mut call: Call, mut audited: AuditedCall, mut response: Resp
 }
 
 /// False if the headers have no gRPC code.
-fn end(call: &mut Call, audited: &mut AuditedCall, headers: &mut HeaderMap) -> bool {
+fn end(call: &mut MeteredCall, audited: &mut AuditedCall, headers: &mut HeaderMap) -> bool {
     let Some(code) = code(headers) else { return false };
     grpc_message::respell(headers);
     call.end(code);

@@ -116,11 +116,11 @@ impl Calls {
     }
 
     /// Counts the start of a call; `None` for an unknown method. `version` is the client's declared API version.
-    pub fn begin(&self, path: &str, version: Option<&str>) -> Option<Call> {
+    pub fn begin(&self, path: &str, version: Option<&str>) -> Option<MeteredCall> {
         let method = self.methods.get(path)?;
         method.started.inc();
         self.versions.count(version, method.unary);
-        Some(Call {
+        Some(MeteredCall {
             method: Arc::clone(method),
             ended: false,
             begun: Instant::now(),
@@ -153,7 +153,7 @@ pub fn log_too_large(bytes: usize) {
 
 /// A call under way; if it is dropped before it has ended, the client has cancelled it.
 #[derive(Debug)]
-pub struct Call {
+pub struct MeteredCall {
     method: Arc<Method>,
     ended: bool,
     begun: Instant,
@@ -162,7 +162,7 @@ pub struct Call {
     reply_bytes: u64,
 }
 
-impl Call {
+impl MeteredCall {
     /// The counters of its method.
     pub fn method(&self) -> &Arc<Method> {
         &self.method
@@ -176,7 +176,7 @@ impl Call {
     }
 
     /// Names the client for the log.
-    pub(crate) fn of_client(mut self, client: Option<SocketAddr>) -> Call {
+    pub(crate) fn of_client(mut self, client: Option<SocketAddr>) -> MeteredCall {
         self.client = client;
         self
     }
@@ -226,7 +226,7 @@ impl Call {
     }
 }
 
-impl Drop for Call {
+impl Drop for MeteredCall {
     fn drop(&mut self) {
         self.end(Some(CANCELLED));
     }

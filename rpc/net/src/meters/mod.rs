@@ -4,5 +4,5 @@ mod calls;
 mod rare_line;
 mod versions;
 
-pub use calls::{Call, CallTiming, Calls, KeyPrefix, Method, log_too_large};
+pub use calls::{CallTiming, Calls, KeyPrefix, MeteredCall, Method, log_too_large};
 pub use rare_line::RareLine;

@@ -13,7 +13,7 @@ use parking_lot::{Condvar, Mutex};
 /// so those calls reuse one thread.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
-type Call = Box<dyn FnOnce() + Send>;
+type Job = Box<dyn FnOnce() + Send>;
 
 pub(super) struct SpareThreads {
     waiting: Mutex<Waiting>,
@@ -23,7 +23,7 @@ pub(super) struct SpareThreads {
 struct Waiting {
     threads: usize,
     /// The calls that an idle thread is about to take. There are never more calls than `threads`.
-    calls: VecDeque<Call>,
+    calls: VecDeque<Job>,
 }
 
 impl SpareThreads {
@@ -32,7 +32,7 @@ impl SpareThreads {
     }
 
     /// Runs `call` on an idle thread, or on a new one. Errors: no thread is idle, and none could be started.
-    pub(super) fn run(&'static self, call: Call) -> io::Result<()> {
+    pub(super) fn run(&'static self, call: Job) -> io::Result<()> {
         let mut waiting = self.waiting.lock();
         if waiting.calls.len() < waiting.threads {
             waiting.calls.push_back(call);
@@ -50,7 +50,7 @@ impl SpareThreads {
         thread::Builder::new().name("short".to_owned()).spawn(work).map(drop)
     }
 
-    fn await_call(&self) -> Option<Call> {
+    fn await_call(&self) -> Option<Job> {
         let mut waiting = self.waiting.lock();
         waiting.threads += 1;
         self.arrived.wait_while_for(&mut waiting, |waiting| waiting.calls.is_empty(), IDLE_MAX);

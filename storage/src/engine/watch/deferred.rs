@@ -11,13 +11,13 @@ use crate::model::types::Revision;
 const CALLS_MAX: usize = 10_000;
 
 /// May run under the hub's lock, so it must not block or use the hub.
-type Call = Box<dyn FnOnce() + Send>;
+type Callback = Box<dyn FnOnce() + Send>;
 
 pub(crate) struct DeferredCalls(Mutex<DeferredInner>);
 
 struct DeferredInner {
     reached: Revision,
-    waiting: Vec<(Revision, Call)>,
+    waiting: Vec<(Revision, Callback)>,
 }
 
 impl DeferredCalls {
@@ -26,7 +26,7 @@ impl DeferredCalls {
     }
 
     /// Runs `call` when the hub has reached `revision` or has ended, which may be at once. Errors: `TooManyRequests`.
-    pub(crate) fn call_at(&self, revision: Revision, call: Call) -> Result<(), Error> {
+    pub(crate) fn call_at(&self, revision: Revision, call: Callback) -> Result<(), Error> {
         let mut inner = lock(&self.0);
         if revision <= inner.reached {
             call();

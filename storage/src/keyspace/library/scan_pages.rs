@@ -8,7 +8,7 @@ use crate::model::error::Error;
 use crate::model::permit::ToTheEnd;
 use crate::model::reply::KeyValue;
 use crate::model::types::RevisionPair;
-use crate::mvcc::read::{FoundVersion, ReadKind, Sources, ValueCache, fetch_values};
+use crate::mvcc::read::{CacheAccess, FoundVersion, Sources, ValueCache, fetch_values};
 
 /// The keys of each source that a page visits. Pages start small, because many scans want only their first key.
 const PAGE_KEYS_MIN: usize = 8;
@@ -80,7 +80,7 @@ impl UnreadKeys {
 
         found.retain(|found| !found.is_tombstone());
         if self.with_values {
-            fetch_values(&sources.db, cache.for_read(at.main, ReadKind::Scan), found.into_iter(), &ToTheEnd)
+            fetch_values(&sources.db, cache.for_read(at.main, CacheAccess::Scan), found.into_iter(), &ToTheEnd)
         } else {
             Ok(found.into_iter().map(FoundVersion::into_key).collect())
         }

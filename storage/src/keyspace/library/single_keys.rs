@@ -7,7 +7,7 @@ use crate::model::reply::{DeleteRangeReply, KeyValue};
 use crate::model::request::{At, DeleteRange};
 use crate::model::types::{Revision, RevisionPair};
 use crate::mvcc::apply::txn::resolve_at;
-use crate::mvcc::read::ReadKind;
+use crate::mvcc::read::CacheAccess;
 
 impl Keyspace {
     /// A key with its value and revisions; `None` if there is no such key. Blocks on the disk. Errors: `KeyNotProvided`
@@ -34,7 +34,7 @@ impl Keyspace {
             let view = shared.view_at(at)?;
             let at = resolve_at(at, RevisionPair::last_of(view.current));
             let Some(found) = view.sources.get_live(key, at)? else { return Ok(None) };
-            view.sources.cached_key_value(found, shared.values.for_read(at.main, ReadKind::Get)).map(Some)
+            view.sources.cached_key_value(found, shared.values.for_read(at.main, CacheAccess::Get)).map(Some)
         })
     }
 

@@ -61,7 +61,7 @@ mod values;
 pub(crate) use found_version::FoundVersion;
 pub(crate) use preread::PrereadVersions;
 pub(crate) use snapshot::StoredSizes;
-pub(crate) use value_cache::{CachedRead, ReadKind, ValueCache};
+pub(crate) use value_cache::{CacheAccess, CachedRead, ValueCache};
 pub(crate) use values::{KEY_VALUE_BYTES, fetch_values};
 
 /// A scan that finds so many keys is a long one, and sizes its list at once.

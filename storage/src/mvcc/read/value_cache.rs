@@ -55,12 +55,12 @@ pub(crate) struct CachedRead<'a> {
     cache: &'a ValueCache,
     /// The revision at which the read has found its versions.
     revision: Revision,
-    kind: ReadKind,
+    kind: CacheAccess,
 }
 
 /// Only a `Get` may evict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReadKind {
+pub(crate) enum CacheAccess {
     Get,
     Scan,
 }
@@ -103,7 +103,7 @@ impl ValueCache {
     }
 
     /// The cache for a read at the end of `revision`; `None` if it is off.
-    pub(crate) fn for_read(&self, revision: Revision, kind: ReadKind) -> Option<CachedRead<'_>> {
+    pub(crate) fn for_read(&self, revision: Revision, kind: CacheAccess) -> Option<CachedRead<'_>> {
         (self.bytes_max > 0).then_some(CachedRead { cache: self, revision, kind })
     }
 
@@ -173,7 +173,7 @@ impl CachedRead<'_> {
             if !entry.was_read.load(Relaxed) {
                 entry.was_read.store(true, Relaxed);
             }
-            if self.kind == ReadKind::Get && !entry.serves_gets.load(Relaxed) {
+            if self.kind == CacheAccess::Get && !entry.serves_gets.load(Relaxed) {
                 entry.serves_gets.store(true, Relaxed);
             }
             kv.value = entry.value.clone();
@@ -198,9 +198,9 @@ impl CachedRead<'_> {
 
             if entries.bytes + entries.returned_bytes + bytes <= bytes_max {
                 let was_read = AtomicBool::new(false);
-                let serves_gets = AtomicBool::new(self.kind == ReadKind::Get);
+                let serves_gets = AtomicBool::new(self.kind == CacheAccess::Get);
                 entries.insert(hash, Entry { at, value: kv.value.clone(), was_read, serves_gets });
-            } else if self.kind == ReadKind::Get {
+            } else if self.kind == CacheAccess::Get {
                 entries.refused_bytes += bytes;
                 if entries.refused_bytes >= bytes_max / 2 {
                     entries.evict_unread();

@@ -1,6 +1,6 @@
 //! `sternpost backup prune`: deletes what only earlier moments need, and says what the bucket keeps of it.
 
-use backup::{BackupError, Bucket, Catalog, Moment, Pruning, PruningOutcome, Retention, TimelineId};
+use backup::{BackupError, Bucket, Catalog, DeletionRemains, Moment, Pruning, PruningOutcome, TimelineId};
 use clap::Args;
 use serde_json::json;
 use tools_undo::when::{self, When};
@@ -49,8 +49,8 @@ pub(super) fn run(args: &PruneArgs) -> Result<(), CommandError> {
     let pruned = format!("pruned objects={} bytes={}", report.objects, report.bytes);
     let outcome = match (refusal, retention) {
         (Some(refusal), _) => Err(format!("{pruned}, but other objects are locked or may not be deleted: {refusal}").into()),
-        (None, Retention::None) => Ok(pruned),
-        (None, Retention::LockedVersion(until_ms)) if until_ms > now_ms() => Err(format!(
+        (None, DeletionRemains::None) => Ok(pruned),
+        (None, DeletionRemains::LockedVersion(until_ms)) if until_ms > now_ms() => Err(format!(
             "{pruned}, but they are locked until {}: delete markers hide them from a restore, and their bytes stay; {MANUAL}",
             when::full(until_ms)
         ).into()),
@@ -65,15 +65,15 @@ pub(super) fn run(args: &PruneArgs) -> Result<(), CommandError> {
 }
 
 /// The retention of the newest object that will be deleted, whose lock ends last.
-fn retention(bucket: &Bucket, outline: &Catalog, pruning: &Pruning) -> Result<Retention, BackupError> {
+fn retention(bucket: &Bucket, outline: &Catalog, pruning: &Pruning) -> Result<DeletionRemains, BackupError> {
     let of_newest = |catalog: &Catalog| {
         let newest = pruning.needless(catalog).into_iter().max_by_key(|object| object.name.end.time_ms);
-        newest.map_or(Ok(Retention::None), |object| bucket.retention(&object.name))
+        newest.map_or(Ok(DeletionRemains::None), |object| bucket.retention(&object.name))
     };
 
     // An outline lacks the older incrementals. They are listed only if the bucket keeps anything.
     match of_newest(outline)? {
-        Retention::None => Ok(Retention::None),
+        DeletionRemains::None => Ok(DeletionRemains::None),
         _ => of_newest(&bucket.complete(outline.clone(), 0)?),
     }
 }

@@ -1,12 +1,12 @@
 //! Periodic compaction: compacts the revisions that are older than the retention.
 //!
-//! Each round asks `compaction::Retention` for the newest expired revision, and compacts there. Between rounds, it
+//! Each round asks a `CompactionSchedule` for the newest expired revision, and compacts there. Between rounds, it
 //! reports when the sweep has finished that compaction.
 
 use std::ops::Bound;
 use std::time::Duration;
 
-use compaction::{Policy, Progress, Retention};
+use compaction::{CompactionSchedule, Policy, Progress};
 
 use crate::keyspace::Keyspace;
 use crate::keyspace::kept_history::history_view::HistoryView;
@@ -20,7 +20,7 @@ const GRACE_MAX: Duration = Duration::from_secs(300);
 
 pub(super) struct AgeCompactor {
     settings: UpkeepSettings,
-    retention: Retention,
+    retention: CompactionSchedule,
     progress: Progress,
     next_round: Duration,
     /// Until this time, a round only records the current revision, and compacts nothing.
@@ -29,7 +29,7 @@ pub(super) struct AgeCompactor {
 
 impl AgeCompactor {
     pub(super) fn new(settings: UpkeepSettings) -> AgeCompactor {
-        let retention = Retention::new(settings.retention, Duration::ZERO);
+        let retention = CompactionSchedule::new(settings.retention, Duration::ZERO);
         AgeCompactor {
             settings,
             retention,

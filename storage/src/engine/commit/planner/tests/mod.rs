@@ -17,7 +17,7 @@ use crate::db::{Db, DbReader, SmallTables};
 use crate::engine::commit::value_spans::ValueLimits;
 use crate::engine::commit::{decode, deletions, kept_values};
 use crate::engine::lease_clock::LeaseClock;
-use crate::engine::queue::Call;
+use crate::engine::queue::WaitingCaller;
 use crate::engine::space::{Admission, Shortage};
 use crate::fs::{FileSystem, SimFs};
 use crate::memtable::Memtable;
@@ -195,7 +195,7 @@ impl Bench {
     fn send(&mut self, command: Command) -> oneshot::Receiver<Settled> {
         let (reply, outcome) = oneshot::channel();
         let bytes = command.bytes_within(usize::MAX).unwrap();
-        let called = Some(Call::new(self.store.status.now));
+        let called = Some(WaitingCaller::new(self.store.status.now));
         self.queue.push(Queued { command, bytes, reply: Some(reply), called });
         outcome
     }
