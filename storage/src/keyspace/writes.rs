@@ -30,7 +30,7 @@ impl Keyspace {
         self.send(Command::Put(put), pick_put)
     }
 
-    /// Deletes all keys of a range, at one revision. Errors: `TooManyOps` if those keys do not fit into
+    /// Deletes all keys of a range, at one revision. Errors: `DeletionTooLarge` if those keys do not fit into
     /// [memory](crate::KeyspaceBuilder::deletion_bytes).
     pub fn delete_range(&self, delete: DeleteRange) -> Pending<DeleteRangeReply> {
         self.send(Command::DeleteRange(delete), pick_deleted)

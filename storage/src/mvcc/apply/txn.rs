@@ -9,9 +9,8 @@
 //! the execution. That stops the store before the revision is published, so no reader sees half a transaction. All
 //! writes of a transaction share one revision.
 //!
-//! A request that is in the WAL can no longer be refused for its cost. So the *planner*, which groups requests for the
-//! WAL, calls `choose` beforehand with a limit, and usually logs the branches with the request
-//! (`engine/commit/planner/conditions.rs`).
+//! The *planner*, which groups requests for the WAL, calls `choose` beforehand, and usually logs the branches with the
+//! request. A replay then need not evaluate the conditions (`engine/commit/planner/conditions.rs`).
 
 use std::cmp::Ordering;
 
@@ -41,7 +40,7 @@ impl State {
         let branches = match decided {
             Some(branches) => branches,
             None => {
-                // No limit: the request is logged, and every replay and every member must reach the same outcome.
+                // The request is logged, so it cannot be refused for its effort.
                 chosen = choose(&writer.reader(RevisionPair::MAX), txn, &mut Effort::default())?;
                 &chosen
             }
