@@ -72,7 +72,9 @@ async fn a_load_passes_the_restore_of_an_earlier_snapshot_only_by_force() {
     server.run(&format!("snapshot save {}", snapshot.display())).unwrap();
 
     let far_ahead = cluster("/far/", 31_445_602_762_000);
-    load(&server, "", &far_ahead).run().check_refusal("ahead of the clock");
+    for flags in ["", "--dry-run"] {
+        load(&server, flags, &far_ahead).run().check_refusal("ahead of the clock");
+    }
     assert_eq!(put(&mut client, "a", "1").await, 2);
 
     load(&server, "", &cluster("/t/", SEEN)).run().check(0, "wrote 1 key");

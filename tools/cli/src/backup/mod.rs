@@ -101,7 +101,7 @@ fn with_forms(help: &str) -> String {
     format!("{help}. WHEN: {}", when::FORMS)
 }
 
-fn now_ms() -> u64 {
+pub(crate) fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis().try_into().unwrap_or(u64::MAX))
 }
 

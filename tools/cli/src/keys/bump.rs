@@ -6,10 +6,11 @@
 use std::time::Duration;
 
 use rpc_wire::status;
+use storage::{Revision, RevisionBump};
 use tonic::Status;
 use tools_undo::pb;
 
-use crate::backup::span;
+use crate::backup::{now_ms, span};
 use crate::client::Client;
 use crate::error::{CommandError, note};
 
@@ -54,6 +55,15 @@ pub(super) async fn raise_above(client: &Client, seen: i64, force: bool) -> Resu
         reply = request(client, seen, force).await?;
     }
     conclude(&reply, seen)
+}
+
+/// Refuses for a dry run what `raise_above` would refuse for its time. It goes by this machine's clock.
+pub(super) fn check_clock(seen: i64) -> Result<(), BumpRefusal> {
+    let Err(ahead) = RevisionBump::behind_clock(Revision(seen), now_ms()) else { return Ok(()) };
+    match ahead.as_millis().try_into().unwrap_or(u64::MAX) {
+        ..=CLOCK_WAIT_MS_MAX => Ok(()),
+        ahead_ms => Err(BumpRefusal::AheadOfClock(span(ahead_ms))),
+    }
 }
 
 async fn request(client: &Client, seen: i64, force: bool) -> Result<pb::BumpResponse, BumpRefusal> {

@@ -328,6 +328,11 @@ async fn load(
     }
     if args.dry_run {
         if must_raise {
+            if let Some(seen) = seen
+                && !args.force_bump
+            {
+                bump::check_clock(seen).map_err(|cause| LoadError::LowerRevision { seen, current, cause })?;
+            }
             note("would raise the store's revision beyond 32 bits, which cannot be undone; --no-bump keeps it");
         }
         return Ok(());
