@@ -1,6 +1,7 @@
 //! `ETCD_ROOT_PASSWORD`: every store is closed before its first client.
 
 use etcd_client::{Client, ConnectOptions, UserAddOptions};
+use kit::support::program::{Run, sternpost};
 use kit::support::server::free_port;
 
 use super::Running;
@@ -186,4 +187,20 @@ async fn a_member_that_still_has_the_old_variable_does_not_bring_its_password_ba
         running.insert(nth, members.start(nth, variables));
         assert_eq!(valid_among(&mut running[nth], &["leaked", "hush"]).await, ["hush"]);
     }
+}
+
+/// The hash of the last variable lies in the data directory, and no snapshot has it.
+#[tokio::test]
+#[ignore = "restored data keeps the password that it was saved with"]
+async fn known_fault_a_variable_that_has_changed_since_a_snapshot_replaces_its_password() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut server = Running::start(directory.path(), FLAGS, &[("ETCD_ROOT_PASSWORD", "leaked")]);
+    let run = |line: &str| sternpost(line).current_dir(directory.path()).run().printed();
+    run(&format!("snapshot save saved.db --user root:leaked --endpoints {}", server.url().await));
+    drop(server);
+
+    std::fs::remove_dir_all(directory.path().join("d")).unwrap();
+    run("snapshot restore saved.db --data-dir d");
+    let mut server = Running::start(directory.path(), FLAGS, PASSWORD);
+    assert_eq!(valid_among(&mut server, &["leaked", "hush"]).await, ["hush"]);
 }
