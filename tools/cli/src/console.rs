@@ -121,7 +121,7 @@ fn figures(line: &str) -> Value {
             result.push(word);
             continue;
         };
-        let number = value.parse().ok().filter(|_| !IDENTIFIERS.contains(&name));
+        let number = if IDENTIFIERS.contains(&name) { None } else { value.parse().ok() };
         object.insert(name.to_owned(), number.map_or_else(|| value.into(), Value::Number));
     }
     object.insert("result".to_owned(), result.join(" ").into());

@@ -149,7 +149,9 @@ impl Membership {
         if id == self.id() {
             return Presence::Told(self.condition());
         }
-        if let Some((why, since)) = self.peers.silence_of(id).filter(|_| !self.peers.collects_questions(id)) {
+        if let Some((why, since)) = self.peers.silence_of(id)
+            && !self.peers.collects_questions(id)
+        {
             return Presence::Silent { why, since };
         }
         match timeout(self.peers.silence_timeout(), self.peers.ask(id, &PeerQuestion::Condition)).await {

@@ -71,7 +71,7 @@ impl HistoryRun<'_> {
         // Beside `ns/NAME`, that is the namespace.
         let named =
             self.selection.named_key().and_then(|key| self.selection.kube_registry().parse(key)?.own_namespace());
-        let namespace = namespace.or(named.filter(|_| !all_namespaces));
+        let namespace = if all_namespaces { namespace } else { namespace.or(named) };
         let choice = KeyChoice { key: Some(word), namespace, all_namespaces, ..KeyChoice::default() };
         let found = choice.select(self.client, self.selection.kube_registry().clone()).await?;
         if !found.is_known(self.client).await? {

@@ -150,7 +150,10 @@ fn members(members: &[pb::OverviewMember]) -> Vec<String> {
         };
         let known = [member.name.clone(), format!("{:x}", member.id), role(member).to_owned(), state(member)];
         let limit = (member.limit_bytes > 0).then(|| size::text(member.limit_bytes));
-        let expiry = when::spelt(member.certificate_expiry_ms, "until %F").filter(|_| member.certificate_expiry_ms > 0);
+        let expiry = match member.certificate_expiry_ms {
+            0 => None,
+            time_ms => when::spelt(time_ms, "until %F"),
+        };
         let further = [limit, expiry].map(|text| text.unwrap_or_else(|| "-".to_owned()));
         known.into_iter().chain(reported).chain([member.urls.join(",")]).chain(further).collect()
     };
