@@ -213,7 +213,7 @@ api() {
 
 # create RESOURCE NAME
 create() {
-    api "/api/v1/namespaces/default/$1" --json '{"metadata": {"name": "'"$2"'"}, "involvedObject": {"namespace": "default"}}' >/dev/null
+    api "/api/v1/namespaces/default/$1" --json '{"metadata": {"name": "'"$2"'"}}' >/dev/null
 }
 
 # restart_apiserver URLS [FLAG...]

@@ -1,4 +1,4 @@
-# docs/migrate/from-etcd.md: three etcds migrate in place under a writer, one moves by a snapshot, and one serves an apiserver beside a trial.
+# docs/migrate/from-etcd.md: three etcds migrate in place under a writer, and one moves by a snapshot.
 # shellcheck shell=bash
 
 # A stand-in for systemd, with the member $MEMBER as the unit. It is a program, because `timeout` calls it.
