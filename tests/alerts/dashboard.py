@@ -18,10 +18,10 @@ VARIABLES = {"$job": JOB, "$instance": ".*", "$__rate_interval": "1m"}
 
 
 @contextmanager
-def prometheus(url, server_url):
-    """Runs a Prometheus at `url`, which scrapes the server."""
+def prometheus(url, *server_urls):
+    """Runs a Prometheus at `url`, which scrapes the servers."""
     with tempfile.TemporaryDirectory() as directory:
-        targets = [{"targets": [server_url.removeprefix("http://")]}]
+        targets = [{"targets": [server.removeprefix("http://") for server in server_urls]}]
         job = {"job_name": JOB, "scrape_interval": "1s", "static_configs": targets}
         Path(directory, "prometheus.yml").write_text(json.dumps({"scrape_configs": [job]}))
         command = ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=error"]

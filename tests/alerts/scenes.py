@@ -270,8 +270,57 @@ def backing_up():
     expect("the backup gets holes", page, ["SternpostBackupHole"], {"sternpost_backup_holes_total": 1})
 
 
+def replicating():
+    """A second server stands in for etcd. It goes back by starting on an old copy of its directory."""
+    url = free_url()
+    lag = "sternpost_replica_lag_seconds"
+
+    with tempfile.TemporaryDirectory() as scratch:
+
+        def source(name):
+            return Server(f"--data-dir={scratch}/{name}", f"--listen-client-urls={url}")
+
+        def replica():
+            return Server(f"--data-dir={scratch}/replica", f"--replica-of={url}")
+
+        def compared(server):
+            """The page after a comparison of the hashes."""
+            until(lambda: curl("--fail", f"{server.url}/readyz"))
+            status = [BINARY, "status", "--compare-hashes", f"--endpoints={server.url}"]
+            assert re.search(b"hashes (equal|different)", subprocess.run(status, capture_output=True).stdout)
+            return server.page()
+
+        with source("old") as etcd:
+            assert etcd.put("first", 10)
+        for name in ("true", "other"):
+            shutil.copytree(f"{scratch}/old", f"{scratch}/{name}")
+        # These two get different values of one key, and then the same last revision.
+        last = field(1, b"last") + field(2, b"same")
+        with source("other") as etcd:
+            assert etcd.put("key", 10) and etcd.call("KV/Put", last)
+
+        with ExitStack() as running:
+            with source("true") as etcd:
+                follower = running.enter_context(replica())
+                assert etcd.put("key", 10) and etcd.call("KV/Put", last)
+                sound = compared(follower)
+            expect("a sound replica", sound, [])
+
+            until(lambda: follower.page()[lag] > sound[lag] + 2)
+            expect("the replica's etcd is away", follower.page(), ["SternpostReplicaBehind"], {lag: 60})
+
+            with source("other"):
+                differing = compared(follower)
+            expect("the replica's etcd has another value", differing, ["SternpostReplicaHashesDiffer"])
+
+        with source("old"), replica() as follower:
+            follower.line("stops following")
+            until(lambda: follower.page()["sternpost_replica_stopped"])
+            expect("the replica's etcd went back", follower.page(), ["SternpostReplicaStopped"], {lag: 60})
+
+
 def charting():
-    """Two members with a backup have every metric of the dashboard."""
+    """Two members with a backup, and a replica of them, have every metric of the dashboard."""
     urls = {name: free_url() for name in "ab"}
     with tempfile.TemporaryDirectory() as bucket, ExitStack() as running:
         flags = "--initial-cluster=" + ",".join(f"{name}={url}" for name, url in urls.items())
@@ -282,7 +331,9 @@ def charting():
         )
         running.push(second)
         running.enter_context(first)
-        with dashboard.prometheus(free_url(), first.url) as prometheus:
+        until(lambda: first.put("key", 100))
+        replica = running.enter_context(Server(f"--replica-of={first.url}"))
+        with dashboard.prometheus(free_url(), first.url, replica.url) as prometheus:
             results.extend(dashboard.check_queries(prometheus, lambda: first.put("key", 100)))
 
 
@@ -318,6 +369,7 @@ corrupt()
 slow_disk()
 members()
 backing_up()
+replicating()
 charting()
 denying()
 expiring()
