@@ -25,10 +25,20 @@ pub struct Hashed {
 /// The checksum at a revision; 0 means the current one. `None` if compaction overtook it again and again. Blocks on the
 /// disk. Errors: `Compacted`, `Future`, those of `permit`.
 pub fn hash(keyspace: &Keyspace, asked: i64, permit: &dyn ReadPermit) -> Result<Option<Hashed>, Error> {
+    hash_as_etcd(keyspace, asked, None, permit)
+}
+
+/// Like `hash`, with the [`bump_row`](storage::SnapshotFile::bump_row) that an etcd has beside the same keys.
+pub fn hash_as_etcd(
+    keyspace: &Keyspace,
+    asked: i64,
+    bump_row: Option<Revision>,
+    permit: &dyn ReadPermit,
+) -> Result<Option<Hashed>, Error> {
     for _ in 0..TRIES {
         let status = keyspace.status();
         let revision = resolve(asked, status.revision, status.compacted)?;
-        match hash_records(keyspace, revision, status.compacted, permit) {
+        match hash_records(keyspace, revision, status.compacted, bump_row, permit) {
             Ok(hash) => return Ok(Some(Hashed { hash, revision, compacted: status.compacted })),
             Err(Error::Compacted { .. }) => {}
             Err(error) => return Err(error),
@@ -53,6 +63,7 @@ fn hash_records(
     keyspace: &Keyspace,
     revision: Revision,
     compacted: Revision,
+    bump_row: Option<Revision>,
     permit: &dyn ReadPermit,
 ) -> Result<u32, Error> {
     let mut crc = 0;
@@ -64,7 +75,7 @@ fn hash_records(
             len += records.iter().map(|record| record.len()).sum::<usize>();
         }
     };
-    keyspace.server().hashed_records(revision, compacted, permit, &mut prepend)?;
+    keyspace.server().hashed_records(revision, compacted, bump_row, permit, &mut prepend)?;
     prepend(&[SEED]);
     Ok(crc)
 }
@@ -107,6 +118,15 @@ mod tests {
         ];
         let hashed = hash(&keyspace, 0, &ToTheEnd).expect("it can be read").expect("nothing is compacted meanwhile");
         assert_eq!(hashed.hash, crc32c::crc32c(&stored.concat()));
+
+        for (revision, index) in [(1, 1), (3, 2), (4, 3)] {
+            let row = [&[0, 0, 0, 0, 0, 0, 0, revision][..], b"_\0\0\0\0\0\0\0\0"].concat();
+            let mut with_row = stored.to_vec();
+            with_row.insert(index, &row);
+            let hashed =
+                hash_as_etcd(&keyspace, 0, Some(Revision(revision.into())), &ToTheEnd).expect("it can be read");
+            assert_eq!(hashed.map(|hashed| hashed.hash), Some(crc32c::crc32c(&with_row.concat())), "{revision}");
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use kit::support::page::{Metrics, ask};
-use kit::support::program::{Run, sternpost};
+use kit::support::program::Run;
 use kit::support::server::Server;
 
 use super::{await_output, check_equal, connect, replica_of, source};
@@ -46,7 +46,7 @@ async fn without_its_source_a_replica_serves_history_and_nothing_that_claims_to_
     await_output(&replica, "status", "ERROR: the replica does not follow etcd").await;
     replica.client_command("get a").run().check(1, "cannot confirm its data with etcd");
     replica.client_command("undo a --yes").run().check(1, "nothing was written");
-    replica.client_command("show a --at 2").run().check(0, "1");
+    replica.client_command("show a --at 2").run().check(0, "revision 2\n1");
     assert_eq!(
         (ask(&replica.url(), "GET", "/livez").await.0, ask(&replica.url(), "GET", "/readyz").await.0),
         (200, 503)
@@ -71,7 +71,7 @@ async fn a_hole_is_named_and_what_was_deleted_in_it_can_be_restored() {
     check_equal(&source, &replica).await;
     replica.client_command("status").run().check(0, "missed the revisions 7 to 13");
     assert!(!replica.data().join("source.db").exists());
-    assert_eq!(replica.run("show gone --at 2").unwrap().trim(), "1");
+    replica.client_command("show gone --at 2").run().check(0, "revision 2\n1");
     replica.client_command("show edited --at 8").run().check(1, "give 6 or 13");
 
     let undo = replica.client_command("undo gone --yes").run();
@@ -119,17 +119,8 @@ async fn a_source_that_went_back_stops_its_replica_whatever_it_has_done_since() 
 async fn a_restore_that_has_lost_only_new_keys_is_not_taken_for_a_hole() {
     let (mut source, _) = source().await;
     run_all(&source, &["put a 1", "put a 2", "put a 3", "put a 4", "put a 5"]);
-    let snapshot = source.scratch().join("snapshot.db");
-    source.run(&format!("snapshot save {}", snapshot.display())).unwrap();
-    // The same flags give a restored store the same cluster id, as in etcd.
-    let restore = |source: &mut Server| {
-        source.kill();
-        std::fs::remove_dir_all(source.data()).unwrap();
-        let mut restore = sternpost("snapshot restore --initial-cluster default=http://localhost:2380");
-        restore.arg(&snapshot).arg("--data-dir").arg(source.data()).run().printed();
-    };
-    restore(&mut source);
-    source.start_again().await;
+    let saved = save(&mut source).await;
+    // These entries take no revision. Without them the log is shorter, as after a restore of etcd.
     for _ in 0..10 {
         source.run("lease grant 600").unwrap();
     }
@@ -138,8 +129,7 @@ async fn a_restore_that_has_lost_only_new_keys_is_not_taken_for_a_hole() {
     check_equal(&source, &replica).await;
 
     replica.kill();
-    restore(&mut source);
-    source.start_again().await;
+    go_back(&mut source, &saved).await;
     run_all(&source, &["put c 1", "put c 2", "put c 3"]);
     let revision = connect(&source).await.get("c", None).await.unwrap().header().unwrap().revision();
     source.run(&format!("compact {revision}")).unwrap();

@@ -84,7 +84,8 @@ async fn copy(
     // The snapshot stays open, and takes no space once the process ends.
     drop(path);
 
-    let file = ReplicaFile::new(source.cluster_id, settings.certificate.is_some(), revision_lead);
+    let mut file = ReplicaFile::new(source.cluster_id, settings.certificate.is_some(), revision_lead);
+    file.bump_row = snapshot.bump_row().map(|revision| revision.0);
     let found = snapshot.info().clone();
     let dir = dir.to_owned();
     blocking(move || snapshot.restore_as_replica(&dir, file.encode().as_bytes(), &options, &Environment::system()))

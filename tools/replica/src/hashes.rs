@@ -91,7 +91,8 @@ impl EtcdReplica {
             self.compact(compacted).await?;
         }
         let keyspace = self.keyspace.clone();
-        let own = match blocking(move || hash_kv::hash(&keyspace, revision.0, &ToTheEnd)).await {
+        let bump_row = self.file.lock().bump_row.map(Revision);
+        let own = match blocking(move || hash_kv::hash_as_etcd(&keyspace, revision.0, bump_row, &ToTheEnd)).await {
             Err(Error::Compacted { .. }) => None,
             own => own?,
         };

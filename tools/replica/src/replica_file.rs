@@ -19,6 +19,8 @@ pub(crate) struct ReplicaFile {
     pub(crate) needs_certificates: bool,
     /// The source's revision minus its Raft index, at most; see `Source::check_same_life`.
     pub(crate) revision_lead: i64,
+    /// See `SnapshotFile::bump_row`.
+    pub(crate) bump_row: Option<i64>,
     /// The first and the last revision of each hole, oldest first.
     pub(crate) holes: Vec<(i64, i64)>,
     /// Why the replica follows no more.
@@ -27,7 +29,15 @@ pub(crate) struct ReplicaFile {
 
 impl ReplicaFile {
     pub(crate) fn new(cluster_id: u64, needs_certificates: bool, revision_lead: i64) -> ReplicaFile {
-        ReplicaFile { format: FORMAT, cluster_id, needs_certificates, revision_lead, holes: Vec::new(), stopped: None }
+        ReplicaFile {
+            format: FORMAT,
+            cluster_id,
+            needs_certificates,
+            revision_lead,
+            bump_row: None,
+            holes: Vec::new(),
+            stopped: None,
+        }
     }
 
     /// The error is one line.
@@ -68,7 +78,7 @@ impl ReplicaFile {
 mod tests {
     use super::*;
 
-    const SAMPLE: &str = r#"{"format":1,"cluster_id":14841639068965178418,"needs_certificates":true,"revision_lead":-3,"holes":[[8,20]],"stopped":"why"}"#;
+    const SAMPLE: &str = r#"{"format":1,"cluster_id":14841639068965178418,"needs_certificates":true,"revision_lead":-3,"bump_row":null,"holes":[[8,20]],"stopped":"why"}"#;
 
     #[test]
     fn format_1_keeps_its_bytes_and_a_newer_one_is_refused_by_its_number() {

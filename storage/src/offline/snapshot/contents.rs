@@ -3,6 +3,7 @@
 use crate::memtable::rows::Lease;
 use crate::model::access::Access;
 use crate::model::snapshot::{RaisedAlarm, SnapshotInfo};
+use crate::model::types::Revision;
 use crate::offline::import::ImportedLease;
 use crate::upgrade::snapshot::BlockContents;
 
@@ -12,6 +13,7 @@ pub(super) struct FileContents {
     pub(super) info: SnapshotInfo,
     /// The revisions that have a change in the file.
     pub(super) revisions: u64,
+    pub(super) bump_row: Option<Revision>,
     pub(super) has_hash: bool,
     pub(super) leases: Vec<ImportedLease>,
     pub(super) alarms: Vec<RaisedAlarm>,
@@ -21,7 +23,7 @@ pub(super) struct FileContents {
 impl From<BlockContents> for FileContents {
     fn from(BlockContents { info, revisions, has_hash, leases, alarms }: BlockContents) -> FileContents {
         let leases = leases.into_iter().map(imported).collect();
-        FileContents { info, revisions, has_hash, leases, alarms, access: Access::default() }
+        FileContents { info, revisions, bump_row: None, has_hash, leases, alarms, access: Access::default() }
     }
 }
 

@@ -168,6 +168,12 @@ impl SnapshotFile {
         self.contents.revisions
     }
 
+    /// The revision of the empty row that `etcdutl snapshot restore --bump-revision` has written last. It is no key, so an
+    /// import leaves it out. But etcd keeps it for ever, and its HashKV covers it.
+    pub fn bump_row(&self) -> Option<Revision> {
+        self.contents.bump_row
+    }
+
     /// The leases.
     pub fn leases(&self) -> &[crate::offline::import::ImportedLease] {
         &self.contents.leases

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use super::etcd::push_record;
+use super::etcd::{push_record, revision_key};
 use crate::db::{BackwardReader, ChangeHead};
 use crate::keyspace::handles::ServerHandle;
 use crate::model::error::Error;
@@ -22,12 +22,15 @@ impl ServerHandle<'_> {
     /// Passes the records that HashKV covers at `revision` to `take`, in batches. The last batch comes first, and the
     /// records of a batch are in order. Each step takes a new view. Blocks on the disk.
     ///
+    /// With the [`bump_row`](crate::SnapshotFile::bump_row) of an etcd, the records are those of that etcd.
+    ///
     /// Errors: `Compacted` once the compacted revision is not `compacted`; `Io`, `Corrupt`, `Stopped`; those of
     /// `permit`.
     pub fn hashed_records(
         self,
         revision: Revision,
         compacted: Revision,
+        bump_row: Option<Revision>,
         permit: &dyn ReadPermit,
         take: &mut dyn FnMut(&[&[u8]]),
     ) -> Result<(), Error> {
@@ -44,7 +47,8 @@ impl ServerHandle<'_> {
         };
 
         self.0.while_open(|| {
-            let has_key = has_key_at(revision, next_view)?;
+            let mut bump_row = bump_row.map(|main| revision_key(RevisionPair { main, sub: 0 }, false));
+            let has_key = bump_row.is_some() || has_key_at(revision, next_view)?;
             let mut reader = BackwardReader::new(RevisionPair { main: revision.next(), sub: 0 });
             let mut bytes = Vec::new();
             loop {
@@ -68,9 +72,19 @@ impl ServerHandle<'_> {
                     spans.push(start..bytes.len());
                 })?;
                 if !goes_on {
+                    if let Some(row) = &bump_row {
+                        take(&[row]);
+                    }
                     return Ok(());
                 }
-                take(&spans.into_iter().rev().filter_map(|span| bytes.get(span)).collect::<Vec<_>>());
+
+                // A record begins with its revision, so records sort by their bytes.
+                let mut records = Vec::from_iter(spans.into_iter().rev().filter_map(|span| bytes.get(span)));
+                let row = bump_row.take_if(|row| records.first().is_some_and(|first| *first < row.as_slice()));
+                if let Some(row) = &row {
+                    records.insert(records.partition_point(|record| *record < row.as_slice()), row);
+                }
+                take(&records);
             }
         })
     }

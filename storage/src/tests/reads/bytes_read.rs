@@ -133,7 +133,7 @@ fn a_pass_over_all_values_reads_each_once() {
     let Status { revision, compacted, .. } = keyspace.status();
 
     check(&keyspace, 115, |keyspace| {
-        keyspace.server().hashed_records(revision, compacted, &ToTheEnd, &mut |_| {}).unwrap();
+        keyspace.server().hashed_records(revision, compacted, None, &ToTheEnd, &mut |_| {}).unwrap();
     });
     check(&keyspace, 115, |keyspace| assert_eq!(history(keyspace, 2).len(), KEYS));
     check(&keyspace, 115, |keyspace| assert!(keyspace.defragment().wait().is_ok()));

@@ -17,7 +17,7 @@ fn errors(keyspace: &Keyspace, view: &HistoryView, version: &PastVersion) -> [Op
         keyspace.server().key_sizes(&all).err(),
         keyspace.revision_at(EPOCH_MS).err(),
         keyspace.server().stored_changes(Revision::FIRST, at.main, usize::MAX).err(),
-        keyspace.server().hashed_records(at.main, Revision(-1), &crate::ToTheEnd, &mut |_| ()).err(),
+        keyspace.server().hashed_records(at.main, Revision(-1), None, &crate::ToTheEnd, &mut |_| ()).err(),
         view.changes_in_order(window, false, 10, &mut |_, _| {}).err(),
         view.check(at.main).err(),
         view.fetch(version).err(),

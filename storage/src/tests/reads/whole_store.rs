@@ -178,7 +178,7 @@ fn hashed(keyspace: &Keyspace, revision: Revision, compacted: Revision) -> Resul
     let pair = |record: &&[u8]| RevisionPair { main: Revision(number(record)), sub: number(&record[9..]) };
     let mut pairs = Vec::new();
     let mut prepend = |records: &[&[u8]]| drop(pairs.splice(..0, records.iter().map(pair)));
-    keyspace.server().hashed_records(revision, compacted, &ToTheEnd, &mut prepend)?;
+    keyspace.server().hashed_records(revision, compacted, None, &ToTheEnd, &mut prepend)?;
     Ok(pairs)
 }
 

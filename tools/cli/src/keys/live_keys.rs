@@ -16,6 +16,8 @@ use rpc_wire::pb::mvccpb::{Event, KeyValue};
 use rpc_wire::status;
 use tonic::Status;
 use tools_undo::ClientError;
+use tools_undo::pb::ResolveRequest;
+use tools_undo::pb::replica::State;
 use tools_undo::when::When;
 
 use super::dump::KeysAt;
@@ -37,6 +39,9 @@ pub(super) async fn read(client: &mut Client, range: &WireRange, at: Option<When
         Some(When::Revision(revision)) => revision,
         Some(time) => past_keys::resolve(client, range, time).await?,
     };
+    if at.is_some() && is_replica_without_source(client).await {
+        return past_keys::read(client, range, revision).await;
+    }
     let compacted = match read_pages(client, RangeRequest { revision, ..range.request() }).await {
         Err(error @ (CommandError::Compacted(_) | CommandError::ListCompacted(_))) => error,
         outcome => return outcome,
@@ -54,6 +59,12 @@ pub(super) async fn read(client: &mut Client, range: &WireRange, at: Option<When
         }
         outcome => outcome,
     }
+}
+
+/// Such a server refuses linearizable ranges, but its history may be all that is left of the keys.
+async fn is_replica_without_source(client: &Client) -> bool {
+    let resolved = client::in_time(client.resolve(ResolveRequest::default())).await;
+    resolved.ok().and_then(|resolved| resolved.replica).is_some_and(|replica| replica.state() != State::Following)
 }
 
 async fn read_pages(client: &mut Client, request: RangeRequest) -> Result<KeysAt, CommandError> {

@@ -13,5 +13,5 @@ mod write;
 
 pub(super) use hash_check::HashCheck;
 pub(super) use read::{EtcdFile, check_version};
-pub(super) use rows::{push_record, read_alarm};
+pub(super) use rows::{push_record, read_alarm, revision_key};
 pub(super) use write::{EtcdWriter, SavedState};

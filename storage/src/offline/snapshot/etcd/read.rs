@@ -91,7 +91,7 @@ impl EtcdFile {
     ) -> Result<(), Error> {
         let checksum = self.each_record(|record| match record {
             KeyRecord::Change(change) => take(change.to_change()),
-            KeyRecord::Reached(_) => Ok(()),
+            KeyRecord::Reached { .. } => Ok(()),
         })?;
         if checksum == self.checksum { Ok(()) } else { Err(wrong("it changed while it was read")) }
     }
@@ -199,8 +199,11 @@ impl EtcdFile {
         let checksum = self.each_record(|record| {
             let change = match record {
                 KeyRecord::Change(change) => change,
-                KeyRecord::Reached(reached) => {
-                    info.revision = info.revision.max(reached);
+                KeyRecord::Reached { revision, is_deletion } => {
+                    info.revision = info.revision.max(revision);
+                    if !is_deletion {
+                        contents.bump_row = Some(revision);
+                    }
                     return Ok(());
                 }
             };

@@ -41,7 +41,7 @@ const TOMBSTONE: u8 = b't';
 /// A key and its value.
 pub(super) type BucketRow = (Vec<u8>, Vec<u8>);
 
-pub(super) fn revision_key(at: RevisionPair, deletes: bool) -> Vec<u8> {
+pub(in crate::offline::snapshot) fn revision_key(at: RevisionPair, deletes: bool) -> Vec<u8> {
     let mut key = Vec::new();
     push_revision_key(&mut key, at, deletes);
     key
@@ -103,8 +103,11 @@ pub(in crate::offline::snapshot) fn push_record(out: &mut Vec<u8>, change: Chang
 #[derive(Debug)]
 pub(super) enum KeyRecord<'a> {
     Change(ChangeRef<'a>),
-    /// An entry without a value only says that a restore raised the revision.
-    Reached(Revision),
+    /// An entry without a value only says that a restore raised the revision. Ours is a deletion, and etcdutl's is not.
+    Reached {
+        revision: Revision,
+        is_deletion: bool,
+    },
 }
 
 pub(super) fn read_record<'a>(key: &[u8], value: &'a [u8]) -> Result<KeyRecord<'a>, String> {
@@ -114,7 +117,7 @@ pub(super) fn read_record<'a>(key: &[u8], value: &'a [u8]) -> Result<KeyRecord<'
     };
     let at = read_revision_key(revision_key)?;
     if value.is_empty() {
-        return Ok(KeyRecord::Reached(at.main));
+        return Ok(KeyRecord::Reached { revision: at.main, is_deletion: deletes });
     }
     let wrong = |what: String| format!("revision {}, change {}: {what}", at.main, at.sub);
     let mut key: &[u8] = &[];
