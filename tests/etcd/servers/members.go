@@ -22,6 +22,15 @@ type Members []*Server
 
 // StartMembers founds a cluster of three below dir, with the same flags for both kinds. The leader comes first.
 func StartMembers(ctx context.Context, kind Kind, dir string, flags ...string) (Members, error) {
+	binary, err := Binary(kind)
+	if err != nil {
+		return nil, err
+	}
+	return StartMembersBinary(ctx, kind, binary, dir, flags...)
+}
+
+// StartMembersBinary is StartMembers with a program of a version of its own.
+func StartMembersBinary(ctx context.Context, kind Kind, binary, dir string, flags ...string) (Members, error) {
 	var named []string
 	for _, name := range []string{"a", "b", "c"} {
 		peer, err := FreePort()
@@ -36,7 +45,9 @@ func StartMembers(ctx context.Context, kind Kind, dir string, flags ...string) (
 		name, url, _ := strings.Cut(pair, "=")
 		own := []string{"--name", name, "--listen-peer-urls", url, "--initial-advertise-peer-urls", url,
 			"--initial-cluster", strings.Join(named, ",")}
-		group.Go(func() { members[i], errs[i] = Start(ctx, kind, filepath.Join(dir, name), slices.Concat(own, flags)...) })
+		group.Go(func() {
+			members[i], errs[i] = StartBinary(ctx, kind, binary, filepath.Join(dir, name), slices.Concat(own, flags)...)
+		})
 	}
 	group.Wait()
 	if err := errors.Join(errs...); err != nil {

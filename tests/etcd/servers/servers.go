@@ -135,6 +135,16 @@ func Prepare(kind Kind, binary, dir, url string, client *tls.Config, flags ...st
 	return s, nil
 }
 
+// Flag is the value of a flag that was given as two arguments, such as "--name"; empty if there is none.
+func (s *Server) Flag(name string) string {
+	for at := len(s.args) - 2; at >= 0; at-- {
+		if s.args[at] == name {
+			return s.args[at+1]
+		}
+	}
+	return ""
+}
+
 // Run starts the process on the directory that it has, and returns once it answers.
 func (s *Server) Run(ctx context.Context) error {
 	if err := s.Spawn(); err != nil {
