@@ -7,7 +7,9 @@ mod faults;
 
 use std::time::{Duration, Instant};
 
-use etcd_client::{Client, DeleteOptions, GetOptions, LeaseTimeToLiveOptions, PutOptions, Txn, TxnOp};
+use etcd_client::{
+    Client, DeleteOptions, GetOptions, LeaseGrantOptions, LeaseTimeToLiveOptions, PutOptions, Txn, TxnOp,
+};
 use kit::support::page::Metrics;
 use kit::support::program::{Run, verify};
 use kit::support::server::Server;
@@ -176,6 +178,30 @@ async fn a_lease_lives_as_long_as_in_the_source() {
     await_output(&source, &format!("lease timetolive {short:x}"), "expired").await;
     await_output(&replica, "status", "is healthy").await;
     check_equal(&source, &replica).await;
+}
+
+#[tokio::test]
+async fn a_lease_id_that_is_granted_again_gets_its_new_ttl_and_an_ended_lease_goes() {
+    let (source, mut client) = source().await;
+    let replica = replica_of(&source).await;
+    let saved = replica.scratch().join("saved.db");
+    let stored_ttls = || {
+        replica.run(&format!("snapshot save {}", saved.display())).unwrap();
+        let snapshot = storage::SnapshotFile::open(&storage::fs::RealFs, &saved, false).unwrap();
+        Vec::from_iter(snapshot.leases().iter().map(|lease| lease.ttl))
+    };
+
+    for ttl in [1000, 2000] {
+        client.lease_grant(ttl, Some(LeaseGrantOptions::new().with_id(7))).await.unwrap();
+        client.put("held", "", Some(PutOptions::new().with_lease(7))).await.unwrap();
+        assert_eq!(stored_ttls(), [ttl]);
+        client.lease_revoke(7).await.unwrap();
+    }
+    let deadline = Instant::now() + Duration::from_secs(45);
+    while !stored_ttls().is_empty() {
+        assert!(Instant::now() < deadline, "the lease stays");
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Applies the source's watch of all keys, one record for each revision.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use rpc_wire::pb::etcdserverpb::WatchResponse;
 use rpc_wire::pb::mvccpb::Event;
 use rpc_wire::pb::mvccpb::event::EventType;
 use rpc_wire::status;
-use storage::{Error, LeaseId, Revision, SourceChange, SourcePut, SourceRecord};
+use storage::{Error, Revision, SourceChange, SourcePut, SourceRecord};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::blocking;
@@ -145,9 +145,12 @@ impl<'a> Feed<'a> {
         }
 
         // A lease comes before its keys, so that no backup has a key without the true TTL.
-        let puts = batch.iter().flat_map(|(_, changes)| changes).filter_map(|change| change.put.as_ref());
-        let leases: BTreeSet<LeaseId> = puts.filter(|put| put.lease != 0).map(|put| LeaseId(put.lease)).collect();
-        self.replica.copy_new_leases(self.source, leases).await?;
+        let keyspace = self.replica.keyspace.clone();
+        let (leases, batch) = blocking(move || {
+            (keyspace.server().unconfirmed_leases(batch.iter().flat_map(|(_, changes)| changes)), batch)
+        })
+        .await;
+        self.replica.copy_leases(self.source, leases?).await?;
 
         let keyspace = &self.replica.keyspace;
         let queue =

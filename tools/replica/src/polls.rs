@@ -76,12 +76,11 @@ impl EtcdReplica {
     pub(crate) async fn follow_leases(&self, source: &Source) -> Result<Infallible, Interruption> {
         loop {
             // A lease that the feed adds meanwhile may be newer than the source's list.
-            let mut ended = self.keyspace.leases();
-            let living: BTreeSet<LeaseId> =
-                source.leases().await?.leases.iter().map(|lease| LeaseId(lease.id)).collect();
-            ended.retain(|id| !living.contains(id));
+            let own = BTreeSet::from_iter(self.keyspace.leases());
+            let living = BTreeSet::from_iter(source.leases().await?.leases.iter().map(|lease| LeaseId(lease.id)));
+            let ended = Vec::from_iter(&own - &living);
 
-            self.copy_new_leases(source, living).await?;
+            self.copy_leases(source, &living - &own).await?;
             if !ended.is_empty() {
                 self.keyspace.server().replicate(SourceRecord::Leases(Vec::new(), ended)).await?;
             }
@@ -89,13 +88,8 @@ impl EtcdReplica {
         }
     }
 
-    /// Adds those of these leases that the replica lacks, and the source still has.
-    pub(crate) async fn copy_new_leases(
-        &self,
-        source: &Source,
-        mut ids: BTreeSet<LeaseId>,
-    ) -> Result<(), Interruption> {
-        ids.retain(|id| !self.keyspace.server().has_lease(*id));
+    /// Copies those of these leases that the source still has, with their TTLs.
+    pub(crate) async fn copy_leases(&self, source: &Source, ids: BTreeSet<LeaseId>) -> Result<(), Interruption> {
         let answers = stream::iter(ids).map(|id| source.time_to_live(id)).buffer_unordered(LEASES_AT_ONCE);
         let answers: Vec<_> = answers.try_collect().await?;
 

@@ -15,7 +15,7 @@ use crate::model::error::Error;
 use crate::model::types::{LeaseId, Revision, RevisionPair};
 use crate::mvcc::apply::command::Command;
 use crate::mvcc::apply::write::RequestWriter;
-use crate::mvcc::apply::{LeaseEvent, Outcome, Reply, State};
+use crate::mvcc::apply::{LeaseEvent, Outcome, Reply, State, lease};
 use crate::mvcc::read::Sources;
 
 /// The TTL of a lease that had ended in the source before the replica could ask for it, in seconds.
@@ -155,10 +155,18 @@ impl State {
             }
             SourceRecord::Leases(living, ended) => {
                 for (id, ttl) in living {
+                    // The source has granted this id again. Its keys stay attached.
+                    if let Some(old) = self.leases.get(id).copied()
+                        && old.ttl != *ttl
+                    {
+                        self.leases.remove(id);
+                        self.leases_sum -= lease::checksum(*id, old.ttl);
+                        events.push(LeaseEvent::Gone(*id));
+                    }
                     self.ensure_lease(sources, *id, *ttl, events);
                 }
                 for id in ended {
-                    if self.leases.contains_key(id) && sources.lease_bounds(*id)?.is_none() {
+                    if self.leases.contains_key(id) && !has_keys(sources, *id)? {
                         self.lease_revoke(sources, *id, events)?;
                     }
                 }
@@ -236,4 +244,14 @@ impl State {
             drop(self.lease_grant(sources, id, ttl, events));
         }
     }
+}
+
+/// True if a key is attached to the lease.
+pub(crate) fn has_keys(sources: &Sources, id: LeaseId) -> Result<bool, Error> {
+    let mut has_keys = false;
+    sources.visit_lease_keys(id, &[], &mut |_| {
+        has_keys = true;
+        Ok(false)
+    })?;
+    Ok(has_keys)
 }
