@@ -58,8 +58,8 @@ impl Chain {
             && let Some((first, last)) = incremental.undated_at(time_ms)
         {
             return Err(BackupError::Refused(format!(
-                "the server's clock was wrong around that time, which lies between the revisions {first} and {last}; \
-                 give a revision in place of the time"
+                "the server's clock was wrong around that time, or it is a replica and was away; the time lies \
+                 between the revisions {first} and {last}; give a revision in place of the time"
             )));
         }
 

@@ -2,10 +2,12 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, SystemTime};
 
 use kit::support::page::{Metrics, ask};
 use kit::support::program::Run;
 use kit::support::server::Server;
+use tokio::time::sleep;
 
 use super::{await_output, check_equal, connect, replica_of, source};
 
@@ -78,6 +80,46 @@ async fn a_hole_is_named_and_what_was_deleted_in_it_can_be_restored() {
     assert!(undo.stderr.contains("missed the revisions 7 to 13"), "{undo:?}");
     undo.check(0, "wrote 1 key");
     assert_eq!(source.run("get gone --print-value-only").unwrap(), "2\n");
+
+    // No printed undo may bring back all deletions of the hole, or need a state inside it.
+    let listing = replica.run("history --prefix e").unwrap();
+    assert!(listing.contains("edited") && !listing.contains("11..11"), "{listing}");
+    let listing = replica.run("history --prefix a").unwrap();
+    assert!(listing.contains("again") && !listing.contains("7..7"), "{listing}");
+    replica.client_command("undo edited --to 6 --changed --yes").run().check(0, "wrote 1 key");
+    assert_eq!(source.run("get edited --print-value-only").unwrap(), "1\n");
+}
+
+#[tokio::test]
+async fn a_time_at_which_the_replica_was_away_is_refused() {
+    let now = || text::time::iso(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64);
+    let (source, _) = source().await;
+    let [mut late, mut holed] = [replica_of(&source).await, replica_of(&source).await];
+    run_all(&source, &["put a seen"]);
+    for replica in [&mut late, &mut holed] {
+        check_equal(&source, replica).await;
+        replica.kill();
+    }
+
+    run_all(&source, &["put a missed", "put b missed"]);
+    sleep(Duration::from_secs(3)).await;
+    let away = now();
+    sleep(Duration::from_secs(3)).await;
+    run_all(&source, &["put a missed-too"]);
+    late.start_again().await;
+    check_equal(&source, &late).await;
+    run_all(&source, &["compact 5"]);
+    holed.start_again().await;
+    check_equal(&source, &holed).await;
+
+    sleep(Duration::from_secs(2)).await;
+    let back = now();
+    for replica in [&late, &holed] {
+        replica.client_command(&format!("show a --at {away}")).run().check(1, "between the revisions 2 and 5");
+        replica.client_command(&format!("undo a --to {away} --yes")).run().check(1, "give a revision");
+        replica.client_command(&format!("show a --at {back}")).run().check(0, "missed-too");
+        replica.client_command("show a --at 2").run().check(0, "seen");
+    }
 }
 
 #[tokio::test]

@@ -131,14 +131,7 @@ async fn every_write_is_refused_with_the_url_of_the_source() {
     client.put("a", "2", None).await.unwrap();
     let replica = replica_of(&source).await;
 
-    let lines = [
-        "put a 3",
-        "del a",
-        "compact 3",
-        "lease grant 5",
-        "forget a --yes",
-        "member add b --peer-urls http://127.0.0.1:1",
-    ];
+    let lines = ["put a 3", "del a", "compact 3", "lease grant 5", "member add b --peer-urls http://127.0.0.1:1"];
     let of_lease = ["revoke", "keep-alive --once"].map(|verb| format!("lease {verb} {lease:x}"));
     for line in lines.into_iter().chain(of_lease.iter().map(String::as_str)) {
         replica.client_command(line).run().check(1, &format!("send writes to its etcd at {}", source.url()));

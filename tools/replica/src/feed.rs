@@ -24,6 +24,8 @@ const BATCH_REVISIONS: usize = 4096;
 const BATCH_BYTES: usize = 8 << 20;
 /// A busy source causes one fsync in this time, not one for each write. Its disk may be the replica's.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
+/// A revision gets the time of its arrival only if the replica had all of the source's changes at most so long before.
+const DATING_ERROR_MAX: Duration = Duration::from_secs(5);
 
 /// The watch of one connection.
 pub(crate) struct Feed<'a> {
@@ -153,8 +155,9 @@ impl<'a> Feed<'a> {
         self.replica.copy_leases(self.source, leases?).await?;
 
         let keyspace = &self.replica.keyspace;
-        let queue =
-            |(revision, changes)| (revision, keyspace.server().replicate(SourceRecord::Revision(revision, changes)));
+        let is_late = self.replica.lag.lock().asked.elapsed() > DATING_ERROR_MAX;
+        let record = if is_late { SourceRecord::Late } else { SourceRecord::Revision };
+        let queue = |(revision, changes)| (revision, keyspace.server().replicate(record(revision, changes)));
         let mut failure = None;
         // After a refusal the store refuses the rest as a gap. All are awaited, so that none is left in its queue.
         for (revision, outcome) in Vec::from_iter(batch.into_iter().map(queue)) {

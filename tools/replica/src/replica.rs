@@ -78,6 +78,7 @@ impl EtcdReplica {
 
         let file = ReplicaFile::read(dir)?;
         let now = Instant::now();
+        let last_change = now.checked_sub(age_of_last_change(keyspace)).unwrap_or(now);
         let link = match &file.stopped {
             Some(reason) => Link::Stopped(reason.clone()),
             None => Link::Interrupted { since: now, reason: "it is connecting".to_owned() },
@@ -88,7 +89,7 @@ impl EtcdReplica {
             keyspace: keyspace.clone(),
             file: Mutex::new(file),
             link: watch::Sender::new(link),
-            lag: Mutex::new(Lag { asked: now, took: age_of_last_change(keyspace) }),
+            lag: Mutex::new(Lag { asked: last_change, took: Duration::ZERO }),
             comparison: Mutex::default(),
             comparing: tokio::sync::Mutex::default(),
         });
@@ -236,7 +237,7 @@ fn failure_of(source: &Source, refusal: Status) -> Status {
 
 /// All that a start knows about its lag.
 fn age_of_last_change(keyspace: &Keyspace) -> Duration {
-    let changed_ms = keyspace.history().time_of(keyspace.revision()).ok().flatten();
+    let changed_ms = keyspace.history().time_since(keyspace.revision()).ok().flatten();
     Duration::from_millis(changed_ms.map_or(0, |time_ms| keyspace.server().wall_ms().saturating_sub(time_ms)))
 }
 

@@ -168,6 +168,12 @@ impl UiCall {
         let clusters = context.clusters(&self).await;
         let registry = clusters.registry();
 
+        if let UiCall::Level { revision, .. } | UiCall::Search { revision, .. } | UiCall::Namespace { revision, .. } =
+            &self
+        {
+            client.check_outside_holes(*revision).await?;
+        }
+
         match self {
             UiCall::Login { name, password } => {
                 context.client.log_in(etcd::AuthenticateRequest { name, password }).await?;

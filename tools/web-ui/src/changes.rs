@@ -231,7 +231,8 @@ async fn listing(
         let is_checked = search.per_key == RowsPerKey::All && batch.count <= CHECKED_CHANGES_MAX;
         let is_whole = batch.revisions().is_some();
         let fate = if is_checked && is_whole { search.fate(&batch.entries).await? } else { ChangeFate::InForce };
-        let command = if is_whole { batch.command(selection, "") } else { batch.command_of_cut(selection) };
+        let is_cut = !is_whole && !batch.is_in_hole();
+        let command = if is_cut { batch.command_of_cut(selection) } else { batch.command(selection, "") };
         let not_kept = batch.entries.iter().filter(|entry| entry.lacks_value).map(|entry| &entry.key);
         let not_kept = BTreeSet::from_iter(not_kept).into_iter().take(BATCH_ROWS_MAX);
         batches.push(json!({
@@ -243,7 +244,7 @@ async fn listing(
             "isIdle": fate == ChangeFate::Idle, "mayWrite": batch.entries.iter().all(|entry| rights.allow(&entry.key)),
             "folder": batch.own_folder(selection).map(|folder| BASE64_STANDARD.encode(folder)),
             "notKept": Vec::from_iter(not_kept.map(|key| shortened(&KeyParts::object_name(registry, key)))),
-            "onlyCreates": batch.entries.iter().all(|entry| entry.verb() == "created"),
+            "isInHole": batch.is_in_hole(), "onlyCreates": batch.entries.iter().all(|entry| entry.verb() == "created"),
         }));
     }
     Ok(json!({"isCut": search.cut.is_some() || batches.len() < list.len(), "batches": batches}))

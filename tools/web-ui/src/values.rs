@@ -3,6 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use objects::{FieldChange, ReadableValue, escaped_line};
+use rpc_wire::pb::mvccpb::KeyValue;
 use serde_json::{Value, json};
 use storage::shell;
 use tools_undo::{
@@ -121,7 +122,7 @@ pub(super) async fn value(
     let key = selection.keys.key.clone();
     let gaps =
         client.resolve(pb::ResolveRequest { keys: Some(one_key(key.clone())), ..Default::default() }).await?.gaps;
-    let found = client.get(key.clone(), revision).await?;
+    let found = version_at(client, &key, revision).await?;
     let revision = found.as_ref().map(|kv| kv.mod_revision);
     let facts =
         found.as_ref().map(|kv| json!({"bytes": kv.value.len(), "version": kv.version, "leased": kv.lease != 0}));
@@ -137,6 +138,15 @@ pub(super) async fn value(
         "notes": selection.gap_notes(&gaps, 0), "revision": revision, "mayWrite": may_write,
         "facts": facts, "text": shown.text, "syntax": shown.syntax, "managers": shown.managers,
     }))
+}
+
+/// Inside a replica's hole, a version is known only at its own revision.
+async fn version_at(client: &ApiClient, key: &Bytes, revision: i64) -> Result<Option<KeyValue>, ClientError> {
+    let found = client.get(key.clone(), revision).await?;
+    if found.as_ref().is_none_or(|found| found.mod_revision != revision) {
+        client.check_outside_holes(revision).await?;
+    }
+    Ok(found)
 }
 
 /// The words with which kubectl names the object of a key.
@@ -156,7 +166,7 @@ pub(super) async fn export(
     revision: i64,
 ) -> Result<Value, ClientError> {
     let found =
-        client.get(key.clone(), revision).await?.ok_or_else(|| "the key has no value at this moment".to_owned())?;
+        version_at(client, &key, revision).await?.ok_or_else(|| "the key has no value at this moment".to_owned())?;
     let too_large = || "this value is too large for the web UI: `sternpost show -o raw` prints it".to_owned();
     let needed = permit.memory_for(&found.value).ok_or_else(too_large)?;
 

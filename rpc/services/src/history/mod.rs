@@ -114,6 +114,9 @@ impl History for HistoryService {
         let (last, range) = self.read(|view, permit| Ok((view.last_replaced(&range, permit)?, range))).await?;
         let keyspace = &self.0.keyspace;
         let compacted = last.filter(|last| *last > keyspace.status().compacted).unwrap_or_default().0;
+        if compacted > 0 && keyspace.server().is_replica() {
+            return Err(status::not_compacted_in_source(compacted));
+        }
         let upto = last.unwrap_or(Revision(-1));
         let prelude = call.prepare_compaction(upto, true).await?.unwrap_or_default();
         let begins = call.write(|keyspace| keyspace.forget(range, upto, prelude)).await?;
@@ -196,13 +199,16 @@ impl HistoryService {
 
         let range = keys.range.clone();
         let chunks = stream::try_unfold((self.clone(), keys, walk), |(service, keys, mut walk)| async move {
-            let read = service.read(|view, permit| {
+            let holes = service.0.config.state.replica_status().map(|replica| replica.holes).unwrap_or_default();
+            let read = service.read(move |view, permit| {
                 let evicted = view.gaps(&keys.range).filter(|gap| gap.is_evicted());
                 let lacks_busy_below = evicted.map(|gap| gap.begins.0).max().unwrap_or(0);
                 let mut changes = walk.next(view, &keys, permit)?;
                 let is_by_undo = view.undo_test()?;
                 for change in changes.iter_mut().flatten() {
-                    change.is_by_undo = change.moment.is_some_and(|at| is_by_undo(Revision(at.revision)));
+                    let Some(pb::Moment { revision, .. }) = change.moment else { continue };
+                    change.is_by_undo = is_by_undo(Revision(revision));
+                    change.is_in_hole = holes.iter().any(|hole| (hole.first..=hole.last).contains(&revision));
                 }
                 let chunk = changes.map(|changes| pb::Changes { changes, lacks_busy_below });
                 Ok((chunk, keys, walk))
@@ -218,7 +224,7 @@ fn moment(view: &HistoryView, revision: Revision) -> Result<pb::Moment, Error> {
     Ok(pb::Moment { revision: revision.0, time_ms: view.time_of(revision)?.unwrap_or(0) })
 }
 
-/// The refusal of a time for which the clock was wrong. Below the oldest retained revision, that makes no difference.
+/// The refusal of a time in an undated stretch. Below the oldest retained revision, that makes no difference.
 fn undated(view: &HistoryView, request: &pb::ResolveRequest, now_ms: u64) -> Result<Option<Status>, Error> {
     let time_ms = match request.when {
         Some(When::TimeMs(time_ms)) if time_ms < now_ms => time_ms,

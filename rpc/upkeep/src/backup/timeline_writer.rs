@@ -166,7 +166,10 @@ impl TimelineWriter {
             self.stream.as_mut().filter(|stream| !awaits_full_snapshot && stream.is_round_due(&now))
         {
             let revision = self.work.keyspace().revision();
-            self.newest_ms = self.work.keyspace().server().wall_ms().max(self.newest_ms + 1);
+            let server = self.work.keyspace().server();
+            // A replica without a new revision may be away from its source, so the round must not vouch for the time.
+            let may_be_away = server.is_replica() && revision == stream.newest_revision();
+            self.newest_ms = if may_be_away { 0 } else { server.wall_ms() }.max(self.newest_ms + 1);
             stream.begin_round(now, Point { revision, time_ms: self.newest_ms }, false);
         }
     }

@@ -165,19 +165,20 @@ pub fn oldest_retained_in(status: &Status) -> Option<Moment> {
     Moment::decode(status.metadata().get_bin(OLDEST_RETAINED)?.to_bytes().ok()?).ok()
 }
 
-/// A time at which the store had one of these revisions, and its clock was wrong.
+/// A time in an undated stretch, at which the store had one of these revisions.
 pub fn undated(first: i64, last: i64) -> Status {
     Status::failed_precondition(format!(
-        "the server's clock was wrong around that time, which lies between the revisions {first} and {last}; \
-         give a revision in place of the time"
+        "the server's clock was wrong around that time, or it is a replica and was away; the time lies \
+         between the revisions {first} and {last}; give a revision in place of the time"
     ))
 }
 
 /// A revision that a replica has missed.
 pub fn in_hole(Hole { first, last }: Hole) -> Status {
+    let before = first - 1;
     Status::failed_precondition(format!(
-        "the replica missed the revisions {first} to {last}, which etcd had compacted; give {} or {last}",
-        first - 1
+        "the replica missed the revisions {first} to {last}, which etcd had compacted; give {before} or {last}; \
+         `sternpost undo KEY --to {before} --changed` restores the state before them"
     ))
 }
 
@@ -185,6 +186,13 @@ pub fn in_hole(Hole { first, last }: Hole) -> Status {
 pub fn read_only_replica(urls: &[String]) -> Status {
     let urls = urls.join(",");
     Status::failed_precondition(format!("sternpost: this is a read-only replica; send writes to its etcd at {urls}"))
+}
+
+/// A `forget` at a replica, of versions that its source still has.
+pub fn not_compacted_in_source(revision: i64) -> Status {
+    Status::failed_precondition(format!(
+        "sternpost: this is a replica, and its etcd still has old versions; run `etcdctl compact {revision}` there first"
+    ))
 }
 
 /// A call that needs a replica's source, which cannot be asked.

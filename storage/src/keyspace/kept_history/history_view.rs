@@ -194,8 +194,9 @@ impl HistoryView {
         self.keyspace.while_open(|| self.sources.reached_at(time_ms, self.current))
     }
 
-    /// The revisions that the store may have had at a time for which its clock has turned out to be wrong. `None` for
-    /// any other time. For a few seconds after the clock is set back, that concerns all times.
+    /// The revisions that the store may have had at a time for which its clock has turned out to be wrong, or at which a
+    /// replica missed changes. `None` for any other time. For a few seconds after the clock is set back, that concerns
+    /// all times.
     pub fn undated_at(&self, time_ms: u64) -> Result<Option<RangeInclusive<Revision>>, Error> {
         if self.awaits_correction() {
             return self.keyspace.check_open().map(|()| Some(self.oldest_retained()..=self.current));

@@ -27,12 +27,14 @@ pub enum SourceRecord {
     /// The next revision, with all its changes. It is refused after a gap, or if a version triple differs.
     Revision(i64, Vec<SourceChange>),
     /// The store's revision, a later one, and the changes that a snapshot still has of that. Their version triples are
-    /// taken as they are.
+    /// taken as they are, and the revision is undated.
     Copied(i64, i64, Vec<SourceChange>),
     /// Leases that the source has, with their TTLs, and leases that it lacks. A lease stays while it has keys.
     Leases(Vec<(LeaseId, i64)>, Vec<LeaseId>),
     /// All users and roles.
     Access(SourceAccess),
+    /// A `Revision` that the source may have made long before it arrived. It is undated.
+    Late(i64, Vec<SourceChange>),
 }
 
 /// A put or a deletion in the source.
@@ -110,14 +112,16 @@ impl SourceRecord {
     /// The changes of keys, in order.
     pub fn changes(&self) -> &[SourceChange] {
         match self {
-            SourceRecord::Revision(_, changes) | SourceRecord::Copied(_, _, changes) => changes,
+            SourceRecord::Revision(_, changes)
+            | SourceRecord::Late(_, changes)
+            | SourceRecord::Copied(_, _, changes) => changes,
             SourceRecord::Leases(..) | SourceRecord::Access(_) => &[],
         }
     }
 
     /// True if a full store refuses the record. A copy is taken in any case, because half of it cannot be served.
     pub(crate) fn needs_space(&self) -> bool {
-        matches!(self, SourceRecord::Revision(_, changes) if changes.iter().any(|change| change.put.is_some()))
+        !matches!(self, SourceRecord::Copied(..)) && self.changes().iter().any(|change| change.put.is_some())
     }
 }
 
@@ -141,7 +145,7 @@ impl State {
     ) -> Outcome {
         let current = self.applied.revision;
         match record {
-            SourceRecord::Revision(revision, changes) => {
+            SourceRecord::Revision(revision, changes) | SourceRecord::Late(revision, changes) => {
                 if *revision != current.next().0 || !self.has_same_triples(sources, changes)? {
                     return Ok(Reply::Done(current, false));
                 }
@@ -175,6 +179,10 @@ impl State {
                 self.access = Arc::new(access.after(&self.access));
                 sources.active.write().access = Some(Arc::clone(&self.access));
             }
+        }
+
+        if matches!(record, SourceRecord::Late(..) | SourceRecord::Copied(..)) {
+            self.undate_newest(sources)?;
         }
         Ok(Reply::Done(self.applied.revision, true))
     }

@@ -198,6 +198,19 @@ impl State {
         Ok(Some(ClockCorrection { step_ms: wall_ms.wrapping_sub(time.now_ms).cast_signed(), undated }))
     }
 
+    /// Undates the revision that was just applied: it was made at some time since the last dated one.
+    pub(super) fn undate_newest(&mut self, sources: &Sources) -> Result<(), Error> {
+        // Without a mark, no earlier time leads to a revision anyway.
+        let Some(before_mark_ms) = self.last_mark_ms.checked_sub(1) else { return Ok(()) };
+        let continues_stretch = sources.undated_from(before_mark_ms)?.is_some();
+        let last_sound_ms = before_mark_ms + if continues_stretch { 0 } else { MARK_INTERVAL_MS };
+
+        self.mark(sources);
+        sources.undate(last_sound_ms, self.applied.time_ms, self.applied.revision)?;
+        self.last_mark_ms = mark_time(sources, u64::MAX)?;
+        Ok(())
+    }
+
     /// Also ends an open doubt.
     fn store_set_back(&mut self, sources: &Sources, set_back_from_ms: u64, set_back_to_ms: u64) {
         self.store_time(sources, StoreTime { set_back_from_ms, set_back_to_ms, doubted_since_ms: None, ..self.time() });

@@ -94,7 +94,7 @@ impl Connection {
         Ok(Trust { cacert: given(&self.cacert).map(PathBuf::from), own, flags: DialFlags::COMMANDS })
     }
 
-    pub(super) fn token(&self) -> Result<Option<AsciiMetadataValue>, CommandError> {
+    pub(crate) fn token(&self) -> Result<Option<AsciiMetadataValue>, CommandError> {
         let token = given(&self.auth_jwt_token).map(str::parse).transpose();
         token.map_err(|_| "--auth-jwt-token has characters that no token has".into())
     }

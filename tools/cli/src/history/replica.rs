@@ -52,7 +52,8 @@ impl HistoryRequest<'_> {
         for pb::Hole { first, last } in holes.iter().filter(|hole| hole.last > from) {
             note(format_args!(
                 "the replica missed the revisions {first} to {last}: it has only the last put of each key there, \
-                 and lists all deletions at {first}"
+                 and lists all deletions at {first}; `sternpost undo KEY --to {} --changed` restores the state before",
+                first - 1
             ));
         }
     }
@@ -66,6 +67,10 @@ async fn connect_to_source(
 ) -> Result<Client, CommandError> {
     let cluster_id = status.cluster_id;
     let connection = replica.connection().at(if write_to.is_empty() { &status.urls } else { write_to });
+    // etcd waits without end for the Raft index in a simple token that it has not issued. A JWT has three parts.
+    if connection.token()?.is_some_and(|token| token.as_bytes().split(|byte| *byte == b'.').count() != 3) {
+        return Err("a simple token of the replica is not valid there, so give --user".into());
+    }
     if write_to.is_empty() {
         // A login would go there before any check.
         for own in replica.connection().at(&[replica.name().to_owned()]).targets()? {

@@ -309,6 +309,16 @@ impl ApiClient {
         self.call("/sternpost.v1.History/Resolve", request).await
     }
 
+    /// Refuses a revision whose state a replica has missed. 0 is the newest.
+    pub async fn check_outside_holes(&self, revision: i64) -> Result<(), Status> {
+        if revision <= 0 {
+            return Ok(());
+        }
+        let holes = self.resolve(pb::ResolveRequest::default()).await?.replica.unwrap_or_default().holes;
+        let hole = holes.into_iter().find(|hole| (hole.first..hole.last).contains(&revision));
+        hole.map_or(Ok(()), |hole| Err(status::in_hole(hole)))
+    }
+
     pub async fn versions(&self, request: pb::VersionsRequest) -> Result<ChangeReader, Status> {
         let request = pb::VersionsRequest { marks_not_kept: true, ..request };
         self.stream("/sternpost.v1.History/Versions", request).await.map(ChangeReader::new)

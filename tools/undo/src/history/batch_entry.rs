@@ -32,6 +32,8 @@ pub struct BatchEntry {
     pub is_leased: bool,
     /// A compaction has dropped the value before or after it.
     pub lacks_value: bool,
+    /// A replica has missed its revision, so the state before that is unknown.
+    pub is_in_hole: bool,
     pub(super) key_hash: u64,
     pub(super) kind: WriteKind,
     /// A deletion names no tool. There this is the program that managed the object, which may prune it.
@@ -54,7 +56,7 @@ pub struct BatchEntry {
 
 impl BatchEntry {
     pub fn of(story: &ChangeStory, selection: &KeySelection) -> BatchEntry {
-        let pb::Change { key, before, after, moment, is_by_undo, .. } = &story.change;
+        let pb::Change { key, before, after, moment, is_by_undo, is_in_hole, .. } = &story.change;
         let paths = Vec::from_iter(story.changes.fields.iter().map(|field| field.path.as_str()));
         let kind = match story.verb {
             verb if verb == "deleted" || paths.contains(&"metadata.deletionTimestamp") => WriteKind::Deletion,
@@ -87,6 +89,7 @@ impl BatchEntry {
             text: String::new(),
             is_leased: !leases.is_empty() && !leases.contains(&0),
             lacks_value: story.lacks_value(),
+            is_in_hole: *is_in_hole,
             key_hash,
             kind,
             cluster: cluster.cloned(),

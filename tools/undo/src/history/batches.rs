@@ -128,10 +128,15 @@ impl ChangeBatch {
         self.entries.iter().min_by_key(rank).expect("a batch has a change")
     }
 
-    /// The revisions that undo it and no other change. `None` if it is cut: it is undone whole or not at all.
+    /// True if it begins in a replica's hole. One revision there may have the deletions of many people.
+    pub fn is_in_hole(&self) -> bool {
+        self.first().is_in_hole
+    }
+
+    /// The revisions that undo it and no other change. `None` if it is cut or in a hole: it is undone whole or not at all.
     pub fn revisions(&self) -> Option<&RevisionSet> {
         // Only the selection's changes were all read, so only there a range can pass over other revisions.
         let revisions = if self.is_wider { &self.exact } else { &self.bridged };
-        if self.is_cut { None } else { Some(revisions) }
+        if self.is_cut || self.is_in_hole() { None } else { Some(revisions) }
     }
 }

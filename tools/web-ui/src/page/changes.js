@@ -59,7 +59,8 @@ function batchLine(batch, scope) {
       mayWrite && undoCommand && make("div", {class: "foot"}, undoCommand)),
     !mayWrite && undoCommand,
     batch.notKept.length > 0 && make("p", {class: "warn"}, `Value not kept: ${batch.notKept.join(", ")}. `, NOT_KEPT),
-    !batch.revisions && make("p", {class: "soft"}, "This batch may begin before the list does, so it has no button. In a terminal: ", command(batch.command ?? "sternpost history --since 1h")),
+    batch.isInHole && make("p", {class: "soft"}, "The replica missed this revision, so the batch may mix several changes, and has no undo. Open a key or a namespace to restore it."),
+    !batch.revisions && !batch.isInHole && make("p", {class: "soft"}, "This batch may begin before the list does, so it has no button. In a terminal: ", command(batch.command ?? "sternpost history --since 1h")),
     undoneMark(batch),
     mayUndo && mayWrite && make("button", {"aria-label": `Undo: ${title}`, onclick: undo}, "Undo"));
 }
