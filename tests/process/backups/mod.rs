@@ -8,7 +8,7 @@ mod faults;
 mod formats;
 pub(crate) mod mock_bucket;
 mod model;
-mod moments;
+pub(crate) mod moments;
 mod owners;
 mod past;
 mod real_buckets;

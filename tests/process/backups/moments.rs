@@ -15,7 +15,7 @@ use super::mock_bucket::{Fault, MockBucket};
 const FLAGS: [&str; 3] = ["--recent-changes=100", "--recent-bytes=1048576", "--history-skip=/skipped/"];
 
 /// A time as the commands read it.
-pub(super) fn time_argument(time: SystemTime) -> String {
+pub(crate) fn time_argument(time: SystemTime) -> String {
     let since = time.duration_since(UNIX_EPOCH).unwrap();
     let date = Command::new("date").args(["-u", &format!("-d@{}", since.as_secs()), "+%FT%T"]).output().unwrap();
     format!("{}.{:03}Z", String::from_utf8(date.stdout).unwrap().trim(), since.subsec_millis())

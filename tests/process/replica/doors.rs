@@ -2,6 +2,7 @@
 
 use etcd_client::{Client, ConnectOptions, Permission};
 use kit::pki::TestCa;
+use kit::support::page::ask_with;
 use kit::support::program::{Run, sternpost};
 use kit::support::server::{Server, free_port};
 
@@ -48,6 +49,11 @@ async fn the_users_of_the_source_apply_and_an_undo_has_only_its_users_rights() {
     replica.client_command("history other --user ann:secret").run().check(1, "permission denied");
     replica.client_command("status --compare-hashes --user ann:secret").run().check(1, "permission denied");
     replica.client_command("undo ann/a --yes --user ann:secret").run().check(0, "wrote 1 key");
+
+    let head = "POST /v3/auth/authenticate HTTP/1.0\r\nhost: a";
+    let (_, answer) = ask_with(&replica.url(), head, r#"{"name":"ann","password":"secret"}"#).await;
+    let token = answer.rsplit('"').nth(1).unwrap();
+    replica.client_command(&format!("undo ann/b --yes --auth-jwt-token {token}")).run().check(1, "give --user");
 
     root.role_grant_permission("ann", Permission::read("ann/").with_prefix()).await.unwrap();
     replica.client_command("undo ann/b --yes --user ann:secret").run().check(1, "permission denied");

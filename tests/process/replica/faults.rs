@@ -4,12 +4,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-use kit::support::page::{Metrics, ask};
+use kit::support::page::{Metrics, ask, ask_with};
 use kit::support::program::Run;
-use kit::support::server::Server;
+use kit::support::server::{Server, free_port};
 use tokio::time::sleep;
 
-use super::{await_output, check_equal, connect, replica_of, source};
+use super::{await_output, check_equal, connect, prepare_replica, replica_of, source};
+use crate::backups::destination::{Destination, upload};
+use crate::backups::moments::time_argument;
 
 fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-aT").args([from, to]).status().unwrap().success());
@@ -69,12 +71,25 @@ async fn a_hole_is_named_and_what_was_deleted_in_it_can_be_restored() {
     run_all(&source, &hole);
     run_all(&source, &["compact 13", "put later 1"]);
 
+    let ui = format!("http://127.0.0.1:{}", free_port());
+    replica.give(&["--listen-ui-urls", &ui]);
     replica.start_again().await;
     check_equal(&source, &replica).await;
     replica.client_command("status").run().check(0, "missed the revisions 7 to 13");
     assert!(!replica.data().join("source.db").exists());
     replica.client_command("show gone --at 2").run().check(0, "revision 2\n1");
     replica.client_command("show edited --at 8").run().check(1, "give 6 or 13");
+
+    // The key is `edited`, whose last put has revision 11.
+    let head = "POST /api HTTP/1.0\r\nhost: localhost\r\norigin: http://localhost\r\ncontent-type: application/json";
+    for (call, part) in [
+        (r#"{"value":{"key":"ZWRpdGVk","revision":8,"reveal":false}}"#, "give 6 or 13"),
+        (r#"{"value":{"key":"ZWRpdGVk","revision":11,"reveal":false}}"#, r#""revision":11"#),
+        (r#"{"level":{"prefix":"","from":"","revision":8,"with_deleted":false}}"#, "give 6 or 13"),
+    ] {
+        let (_, answer) = ask_with(&ui, head, call).await;
+        assert!(answer.contains(part), "{call}: {answer}");
+    }
 
     let undo = replica.client_command("undo gone --yes").run();
     assert!(undo.stderr.contains("missed the revisions 7 to 13"), "{undo:?}");
@@ -92,12 +107,19 @@ async fn a_hole_is_named_and_what_was_deleted_in_it_can_be_restored() {
 
 #[tokio::test]
 async fn a_time_at_which_the_replica_was_away_is_refused() {
-    let now = || text::time::iso(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64);
-    let (source, _) = source().await;
-    let [mut late, mut holed] = [replica_of(&source).await, replica_of(&source).await];
+    let now = || time_argument(SystemTime::now());
+    let (mut source, _) = source().await;
+    let [mut late, mut holed] = [prepare_replica(&source), prepare_replica(&source)];
+    let backups = [Destination::directory(), Destination::directory()];
+    for (replica, backup) in [&mut late, &mut holed].into_iter().zip(&backups) {
+        backup.attach(replica);
+        replica.start_again().await;
+        upload(replica, "");
+    }
     run_all(&source, &["put a seen"]);
     for replica in [&mut late, &mut holed] {
         check_equal(&source, replica).await;
+        upload(replica, "");
         replica.kill();
     }
 
@@ -106,7 +128,14 @@ async fn a_time_at_which_the_replica_was_away_is_refused() {
     let away = now();
     sleep(Duration::from_secs(3)).await;
     run_all(&source, &["put a missed-too"]);
-    late.start_again().await;
+
+    // A round of the backup without the source knows nothing about this time either.
+    source.kill();
+    late.spawn();
+    await_output(&late, "status", "does not follow etcd").await;
+    upload(&late, "");
+    source.start_again().await;
+    await_output(&late, "status", "is healthy").await;
     check_equal(&source, &late).await;
     run_all(&source, &["compact 5"]);
     holed.start_again().await;
@@ -114,7 +143,10 @@ async fn a_time_at_which_the_replica_was_away_is_refused() {
 
     sleep(Duration::from_secs(2)).await;
     let back = now();
-    for replica in [&late, &holed] {
+    for (replica, backup) in [&late, &holed].into_iter().zip(&backups) {
+        upload(replica, "");
+        let refusal = backup.restore(&["--at", &away]).err().expect("the backup has no state of that time");
+        assert!(refusal.contains("between the revisions 2 and 5") || refusal.contains("hole"), "{refusal}");
         replica.client_command(&format!("show a --at {away}")).run().check(1, "between the revisions 2 and 5");
         replica.client_command(&format!("undo a --to {away} --yes")).run().check(1, "give a revision");
         replica.client_command(&format!("show a --at {back}")).run().check(0, "missed-too");

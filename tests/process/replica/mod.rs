@@ -136,6 +136,7 @@ async fn every_write_is_refused_with_the_url_of_the_source() {
     for line in lines.into_iter().chain(of_lease.iter().map(String::as_str)) {
         replica.client_command(line).run().check(1, &format!("send writes to its etcd at {}", source.url()));
     }
+    replica.client_command("forget a --yes").run().check(1, "run `etcdctl compact 3` there first");
     let mut at_replica = connect(&replica).await;
     assert!(at_replica.user_add("ann", "secret", None).await.unwrap_err().to_string().contains("read-only replica"));
     assert!(at_replica.txn(Txn::new().and_then([TxnOp::get("a", None)])).await.unwrap().succeeded());
