@@ -129,11 +129,11 @@ async fn a_time_at_which_the_replica_was_away_is_refused() {
     sleep(Duration::from_secs(3)).await;
     run_all(&source, &["put a missed-too"]);
 
-    // A round of the backup without the source knows nothing about this time either.
+    // A start begins a round of the backup. Without the source, that knows nothing about this time either.
     source.kill();
     late.spawn();
     await_output(&late, "status", "does not follow etcd").await;
-    upload(&late, "");
+    sleep(Duration::from_secs(1)).await;
     source.start_again().await;
     await_output(&late, "status", "is healthy").await;
     check_equal(&source, &late).await;
