@@ -29,6 +29,8 @@ mod overridden;
 #[cfg(test)]
 mod reference_tests;
 mod replica;
+#[cfg(test)]
+mod replica_tests;
 mod root_password;
 mod settings;
 mod table;

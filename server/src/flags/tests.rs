@@ -180,10 +180,12 @@ const EFFECTS: &[(&str, &str)] = &[
 
 #[test]
 fn every_flag_with_an_effect_takes_effect() {
-    let rows = || EFFECTS.iter().chain(tls_tests::EFFECTS).chain(backup_tests::EFFECTS);
+    let files = tempfile::tempdir().expect("a directory");
+    replica_tests::write_files(files.path());
+    let rows = || EFFECTS.iter().chain(tls_tests::EFFECTS).chain(backup_tests::EFFECTS).chain(replica_tests::EFFECTS);
     let effects = || rows().map(|(line, part)| (backup_tests::in_full(&tls_tests::in_full(line)), part));
     for (line, part) in effects() {
-        let found = format!("{:?}", accepted(&line));
+        let found = format!("{:?}", accepted(&line.replace("FILES", &files.path().display().to_string())));
         assert!(found.contains(part), "{line}: {part} is not in {found}");
     }
     for flag in table::EFFECTIVE {
