@@ -7,6 +7,7 @@
 //! - The deletion of a namespace, a definition or Helm's newest record always has a mark. The writes just before the
 //!   deletion count as that mark, and the plan says so.
 //! - Any other object may have no mark. Without `--force`, it is withheld if it was written in the last `SPAN_MS`.
+//! - Where an undated revision leaves that open, the object is withheld in either case.
 
 use bytes::Bytes;
 use objects::ReadableValue;
@@ -18,6 +19,7 @@ use super::left_out::LeftOutReason;
 use crate::client::{detached, if_permitted};
 use crate::history::facts::{ActionKind, ObjectFacts, has_status, text};
 use crate::history::helm_records::{is_uninstalling, release_of};
+use crate::when::When;
 use crate::{ApiClient, ClientError, Deletions, KeySelection, one_key, pb};
 
 /// A write may belong to a deletion that follows within this time. A namespace's controller waits 5 seconds before it
@@ -198,13 +200,25 @@ impl KeyDeletion {
             }
             versions.push(PastVersion { moment, is_creation: version.version == 1 });
 
-            // A time of 0 is unknown.
-            let is_recent = moment.revision > after && moment.time_ms > self.moment.time_ms.saturating_sub(span_ms);
+            let is_recent = moment.revision > after && self.may_follow_within(client, moment, span_ms).await;
             if !is_recent || change.before.is_none() || change.is_by_undo || versions.len() > VERSIONS_MAX {
                 break;
             }
         }
         Ok(versions)
+    }
+
+    /// False if the write has certainly preceded the deletion by more than the span. A time of 0 is unknown.
+    async fn may_follow_within(&self, client: &ApiClient, write: pb::Moment, span_ms: u64) -> bool {
+        let earliest_ms = self.moment.time_ms.saturating_sub(span_ms);
+        if earliest_ms == 0 || write.time_ms > 0 {
+            return write.time_ms >= earliest_ms;
+        }
+
+        // The server refuses a time for which it knows no revision.
+        let request = pb::ResolveRequest { when: Some(When::TimeMs(earliest_ms)), ..Default::default() };
+        let then = client.resolve(request).await.ok().and_then(|resolved| resolved.asked);
+        then.is_none_or(|then| then.revision < write.revision)
     }
 
     /// The writes after `floor` that left Helm's record with the label of an uninstall.
@@ -263,7 +277,12 @@ impl KeyDeletion {
         let possible =
             writes.position(|(write, replaced)| write.pause_after(replaced) > PAUSE_MS).map_or(0, |nth| nth + 1);
         let count = if likely > 0 { likely } else { possible };
-        Ok(LastWrites { moments: versions.iter().take(count).map(|it| it.moment).collect(), are_likely: likely > 0 })
+
+        // No pause is known around an undated write, so it may belong to the deletion as well.
+        let earlier = versions.iter().take(versions.len().saturating_sub(1)).skip(count);
+        let undated = earlier.take_while(|write| write.moment.time_ms == 0).count();
+        let moments = versions.iter().take(count + undated).map(|it| it.moment).collect();
+        Ok(LastWrites { moments, are_likely: likely > 0 && undated == 0 })
     }
 
     /// The warning that the `skipped` writes of an opaque object, newest first, count as part of its deletion.
@@ -326,7 +345,8 @@ fn writes_of_deletion(versions: &[PastVersion], deletions: &[pb::Moment], has_st
         let next_write = nth.checked_sub(1).and_then(|newer| versions.get(newer));
         let next_deletion = deletions.get(deletions.partition_point(|moment| moment.revision <= written.revision));
         next_deletion.is_some_and(|deletion| {
-            deletion.time_ms.saturating_sub(written.time_ms) <= LEAD_MS
+            deletion.time_ms > 0
+                && deletion.time_ms.saturating_sub(written.time_ms) <= LEAD_MS
                 && next_write.is_none_or(|next| next.moment.revision > deletion.revision)
         })
     };
