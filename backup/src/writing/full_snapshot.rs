@@ -39,15 +39,15 @@ impl FullSnapshotUpload {
     /// The size of a part, unless the snapshot needs larger ones. An upload keeps two parts in memory.
     pub const PART_BYTES: usize = 8 << 20;
 
-    /// Begins a full snapshot. Its time is the keyspace's, but at least `earliest_ms`. Errors: `Io`, `Corrupt`.
+    /// Begins a full snapshot. `time_ms` is asked for its time once its revision is fixed. Errors: `Io`, `Corrupt`.
     pub fn begin(
         keyspace: &Keyspace,
         timeline: &TimelineKey,
-        earliest_ms: u64,
+        time_ms: impl FnOnce() -> u64,
     ) -> Result<FullSnapshotUpload, storage::Error> {
         let pin = keyspace.server().hold_changes();
         let snapshot = keyspace.snapshot();
-        let end = Point { revision: snapshot.revision(), time_ms: keyspace.server().wall_ms().max(earliest_ms) };
+        let end = Point { revision: snapshot.revision(), time_ms: time_ms() };
         let tag = stored_tag(timeline, &pin, end.revision)?;
         Ok(FullSnapshotUpload {
             timeline: timeline.clone(),

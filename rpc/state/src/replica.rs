@@ -1,6 +1,7 @@
 //! What the services ask of a replica. The crate `tools/replica` implements it.
 
 use std::fmt::Debug;
+use std::time::Duration;
 
 use rpc_wire::pb::etcdserverpb::{LeaseLeasesResponse, LeaseTimeToLiveResponse};
 use rpc_wire::pb::sternpost::v1 as pb;
@@ -12,6 +13,9 @@ use tonic::Status;
 pub trait Replica: Debug + Send + Sync {
     /// How it follows now.
     fn status(&self) -> pb::Replica;
+
+    /// How long ago it certainly had all changes of the source.
+    fn unconfirmed_for(&self) -> Duration;
 
     /// True while the source needs logins, and the replica has no users yet to check them with.
     fn lacks_users(&self) -> bool;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::{FutureExt, TryStreamExt};
 use prost::Message;
+use rpc_state::replica::Replica;
 use rpc_wire::pb::etcdserverpb::WatchResponse;
 use rpc_wire::pb::mvccpb::Event;
 use rpc_wire::pb::mvccpb::event::EventType;
@@ -155,7 +156,7 @@ impl<'a> Feed<'a> {
         self.replica.copy_leases(self.source, leases?).await?;
 
         let keyspace = &self.replica.keyspace;
-        let is_late = self.replica.lag.lock().asked.elapsed() > DATING_ERROR_MAX;
+        let is_late = self.replica.unconfirmed_for() > DATING_ERROR_MAX;
         let record = if is_late { SourceRecord::Late } else { SourceRecord::Revision };
         let queue = |(revision, changes)| (revision, keyspace.server().replicate(record(revision, changes)));
         let mut failure = None;

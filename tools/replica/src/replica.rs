@@ -187,6 +187,10 @@ impl Replica for EtcdReplica {
         }
     }
 
+    fn unconfirmed_for(&self) -> Duration {
+        self.lag.lock().asked.elapsed()
+    }
+
     fn lacks_users(&self) -> bool {
         let access = self.keyspace.server().access();
         access.is_enabled() && access.users().next().is_none()

@@ -167,11 +167,6 @@ impl IncrementalStream {
         self.open.push_back(OpenRound { round, start: Some(start), ends_at_full_snapshot });
     }
 
-    /// The revision at which the last round ends.
-    pub(super) fn newest_revision(&self) -> Revision {
-        self.last_begun.as_ref().map_or(self.confirmed, |round| round.end.revision)
-    }
-
     /// True if users or roles have changed since the last round, and further rounds may wait.
     pub(super) fn misses_change_of_access(&self) -> bool {
         let access = self.work.keyspace().server().access();

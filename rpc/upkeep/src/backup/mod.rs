@@ -86,6 +86,7 @@ impl RunningBackup {
         info!(to = %bucket, encrypted = settings.recipients.is_some(), credentials = bucket.credentials(), "backing up");
         let work = Arc::new(BackupWork {
             node: node.clone(),
+            replica: state.replica.get().cloned(),
             settings: settings.clone(),
             shared,
             memory: Arc::clone(&state.memory.requests),
@@ -144,6 +145,20 @@ impl Drop for RunningBackup {
 }
 
 impl BackupWork {
+    /// The time for an object that ends at the store's revision. A restore trusts that no change up to then is missing.
+    ///
+    /// A replica knows that only up to its last change, or its last contact with etcd.
+    fn complete_until_ms(&self) -> u64 {
+        let now_ms = self.keyspace().server().wall_ms();
+        let Some(replica) = &self.replica else { return now_ms };
+
+        let confirmed_ms = now_ms.saturating_sub(replica.unconfirmed_for().as_millis().try_into().unwrap_or(u64::MAX));
+        let view = self.keyspace().history();
+        // A change is up to a second later than its recorded time.
+        let changed_ms = view.time_since(view.current()).ok().flatten().map_or(0, |time_ms| time_ms + 1000);
+        confirmed_ms.max(changed_ms).min(now_ms)
+    }
+
     fn keyspace(&self) -> &Keyspace {
         self.node.keyspace()
     }

@@ -166,10 +166,7 @@ impl TimelineWriter {
             self.stream.as_mut().filter(|stream| !awaits_full_snapshot && stream.is_round_due(&now))
         {
             let revision = self.work.keyspace().revision();
-            let server = self.work.keyspace().server();
-            // A replica without a new revision may be away from its source, so the round must not vouch for the time.
-            let may_be_away = server.is_replica() && revision == stream.newest_revision();
-            self.newest_ms = if may_be_away { 0 } else { server.wall_ms() }.max(self.newest_ms + 1);
+            self.newest_ms = self.work.complete_until_ms().max(self.newest_ms + 1);
             stream.begin_round(now, Point { revision, time_ms: self.newest_ms }, false);
         }
     }
@@ -178,12 +175,12 @@ impl TimelineWriter {
     /// before the change and one just after it.
     fn end_round_at_change_of_access(&mut self, now: RoundStart) {
         let keyspace = self.work.keyspace();
-        let seen = Point { revision: keyspace.revision(), time_ms: keyspace.server().wall_ms() };
+        let seen = Point { revision: keyspace.revision(), time_ms: self.work.complete_until_ms() };
         let before = std::mem::replace(&mut self.last_seen, seen);
         let Some(stream) = self.stream.as_mut().filter(|stream| stream.misses_change_of_access()) else { return };
 
         let before = Point { time_ms: before.time_ms.max(self.newest_ms + 1), ..before };
-        self.newest_ms = keyspace.server().wall_ms().max(before.time_ms + 1);
+        self.newest_ms = self.work.complete_until_ms().max(before.time_ms + 1);
         stream.begin_rounds_around_access(
             now,
             before,
@@ -255,7 +252,8 @@ impl TimelineWriter {
         let ticket = work.shared.read(|state| state.asked.full_snapshot);
         let written_bytes = work.keyspace().server().written_bytes();
         let pin = work.keyspace().server().hold_changes();
-        let full_snapshot = FullSnapshotUpload::begin(work.keyspace(), &self.timeline, self.newest_ms + 1)?;
+        let time_ms = || work.complete_until_ms().max(self.newest_ms + 1);
+        let full_snapshot = FullSnapshotUpload::begin(work.keyspace(), &self.timeline, time_ms)?;
         let end = full_snapshot.end();
         self.newest_ms = end.time_ms;
         let stream = match &mut self.stream {

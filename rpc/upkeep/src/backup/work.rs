@@ -6,6 +6,7 @@ use rpc_members::Node;
 use rpc_net::memory::MemoryBudget;
 use rpc_state::backup::timeline_file::TimelineRecord;
 use rpc_state::backup::{BackupSettings, SharedBackupState};
+use rpc_state::replica::Replica;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -20,6 +21,8 @@ pub(super) const TICK: Duration = Duration::from_millis(100);
 /// What the thread and its jobs share.
 pub(super) struct BackupWork {
     pub(super) node: Node,
+    /// `None` unless the server follows an etcd.
+    pub(super) replica: Option<Arc<dyn Replica>>,
     pub(super) settings: BackupSettings,
     pub(super) shared: SharedBackupState,
     pub(super) memory: Arc<MemoryBudget>,
