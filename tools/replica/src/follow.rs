@@ -27,6 +27,8 @@ impl EtcdReplica {
     pub(crate) async fn follow(self: Arc<Self>, has_copied: bool) {
         let mut downloads = DownloadTurns::new(has_copied);
         let mut pause = PAUSE_MIN;
+        // A member that is down must not shorten the pauses at the others.
+        let mut stuck_pause = PAUSE_MIN;
         let mut failures = vec![String::new(); self.settings.urls.len()];
         let mut final_at = None;
 
@@ -40,7 +42,7 @@ impl EtcdReplica {
             let has_caught_up = self.lag.lock().asked > begun;
             if has_caught_up {
                 failures.iter_mut().for_each(String::clear);
-                pause = PAUSE_MIN;
+                (pause, stuck_pause, final_at) = (PAUSE_MIN, PAUSE_MIN, None);
             }
 
             let line = interruption.at(url);
@@ -63,10 +65,12 @@ impl EtcdReplica {
                 _ => self.record_interruption(line),
             }
 
-            let is_stuck = matches!(interruption, Interruption::Stuck(_));
-            pause = pause.min(if is_stuck { STUCK_PAUSE_MAX } else { PAUSE_MAX });
-            sleep(pause).await;
-            pause *= 2;
+            let (pause, pause_max) = match interruption {
+                Interruption::Stuck(_) => (&mut stuck_pause, STUCK_PAUSE_MAX),
+                _ => (&mut pause, PAUSE_MAX),
+            };
+            sleep(*pause).await;
+            *pause = pause_max.min(*pause * 2);
         }
     }
 
