@@ -98,7 +98,8 @@ async fn a_hole_is_named_and_what_was_deleted_in_it_can_be_restored() {
 
     // No printed undo may bring back all deletions of the hole, or need a state inside it.
     let listing = replica.run("history --prefix e").unwrap();
-    assert!(listing.contains("edited") && !listing.contains("11..11"), "{listing}");
+    assert!(listing.contains("no undo for this batch: it lies among") && !listing.contains("11..11"), "{listing}");
+    replica.client_command("history edited").run().check(0, "revision 11 has no undo");
     let listing = replica.run("history --prefix a").unwrap();
     assert!(listing.contains("again") && !listing.contains("7..7"), "{listing}");
     replica.client_command("undo edited --to 6 --changed --yes").run().check(0, "wrote 1 key");
@@ -113,13 +114,14 @@ async fn a_time_at_which_the_replica_was_away_is_refused() {
     let backups = [Destination::directory(), Destination::directory()];
     for (replica, backup) in [&mut late, &mut holed].into_iter().zip(&backups) {
         backup.attach(replica);
+        replica.give(&["--backup-interval=1h"]);
         replica.start_again().await;
         upload(replica, "");
     }
     run_all(&source, &["put a seen"]);
     for replica in [&mut late, &mut holed] {
+        // The backup lacks that put, so the next start has something to upload.
         check_equal(&source, replica).await;
-        upload(replica, "");
         replica.kill();
     }
 
@@ -152,6 +154,28 @@ async fn a_time_at_which_the_replica_was_away_is_refused() {
         replica.client_command(&format!("show a --at {back}")).run().check(0, "missed-too");
         replica.client_command("show a --at 2").run().check(0, "seen");
     }
+}
+
+#[tokio::test]
+async fn an_encrypted_namespace_that_was_deleted_unseen_is_not_restored_as_terminating() {
+    let put = |key, state| format!("put /registry/{key} k8s:enc:aescbc:v1:key1:{state}");
+    let (source, _) = source().await;
+    run_all(&source, &[&put("namespaces/kube-system", "active")]);
+    let mut replica = replica_of(&source).await;
+    run_all(&source, &[&put("namespaces/shop", "active"), &put("secrets/shop/token", "secret")]);
+    check_equal(&source, &replica).await;
+    replica.kill();
+
+    run_all(&source, &[&put("namespaces/shop", "marked"), "del /registry/secrets/shop/token"]);
+    run_all(&source, &[&put("namespaces/shop", "emptied"), "del /registry/namespaces/shop"]);
+    sleep(Duration::from_secs(6)).await;
+    replica.start_again().await;
+    check_equal(&source, &replica).await;
+
+    replica.client_command("undo ns/shop --yes").run().check(1, "--to 4");
+    assert_eq!(source.run("get /registry/namespaces/shop").unwrap(), "");
+    replica.client_command("undo ns/shop --to 4 --yes").run().check(0, "wrote 2 keys");
+    assert!(source.run("get /registry/namespaces/shop").unwrap().contains(":active"));
 }
 
 #[tokio::test]

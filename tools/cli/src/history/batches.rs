@@ -5,6 +5,7 @@ use tools_undo::{BatchEntry, ChangeBatch, ChangeList, ChangeStory, NearbyChanges
 
 use super::HistoryRun;
 use super::listing::{NOT_KEPT, print_date};
+use super::replica::IN_HOLE;
 use crate::console::{counted, print, print_row};
 use crate::error::CommandError;
 
@@ -191,6 +192,9 @@ impl HistoryRun<'_> {
 
         if self.snapshot_end.is_some() {
             return Ok(());
+        }
+        if batch.is_in_hole() {
+            return print(format_args!("no undo for this batch: {IN_HOLE}"));
         }
         if is_undoable && batch.revisions().is_none() {
             return print("this batch may begin earlier; for its undo, use --since instead of --limit");

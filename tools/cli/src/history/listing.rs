@@ -8,6 +8,7 @@ use tools_undo::when::{self, When};
 use tools_undo::{ChangeStory, Deletions, HistoryExtent, LastChangeKind, pb};
 
 use super::arguments::{KEY_CHOICES, ManyKeys, ServerFlags, after_help};
+use super::replica::IN_HOLE;
 use super::{ChangeView, HistoryRequest, HistoryRun, StatusView, deleted, follow, snapshot};
 use crate::arguments::{Format, WithSources, formats};
 use crate::backup::past::PastFlags;
@@ -303,6 +304,9 @@ impl HistoryRun<'_> {
         }
         if last.lacks_old_value {
             return print(format_args!("revision {} has no undo: {NOT_KEPT}", last.moment.revision));
+        }
+        if last.is_in_hole && last.kind != LastChangeKind::Deletion {
+            return print(format_args!("revision {} has no undo: {IN_HOLE}", last.moment.revision));
         }
         let effect = match last.kind {
             LastChangeKind::Creation => ", which deletes the key",

@@ -8,6 +8,9 @@ use super::HistoryRequest;
 use crate::client::Client;
 use crate::error::{CommandError, note};
 
+/// Why a listed change has no undo. The note on the hole has the way around that.
+pub(super) const IN_HOLE: &str = "it lies among the revisions that the replica missed";
+
 impl HistoryRequest<'_> {
     /// Does nothing unless the server is a replica.
     pub(super) async fn meet_replica(&self, client: &mut Client) -> Result<(), CommandError> {
