@@ -10,10 +10,10 @@
 
 #[doc(inline)]
 pub use storage::{
-    BoxError, Bytes, COMMAND_BYTES_MAX, Clock, Compare, DeleteRange, Error, ErrorKind, Event, HistoryPolicy, KeyValue,
-    Keyspace, KeyspaceBuilder, LeaseId, ManualClock, OpenError, Options, Pending, Put, RangeRequest, RenewingLease,
-    Revision, Scan, Transaction, TransactionScan, Txn, UpdateError, UpdateReply, Watch, WatchSpec, WritePermit, fs,
-    typed,
+    BoxError, Bytes, COMMAND_BYTES_MAX, Clock, Compare, DeleteRange, Error, ErrorKind, Event, HistoryPolicy, IoCause,
+    KeyValue, Keyspace, KeyspaceBuilder, LeaseId, ManualClock, OpenError, Options, Pending, Put, RangeRequest,
+    RenewingLease, Revision, Scan, Transaction, TransactionScan, Txn, UpdateError, UpdateReply, Watch, WatchSpec,
+    WritePermit, fs, typed,
 };
 
 #[cfg(feature = "server")]

@@ -84,7 +84,7 @@ impl Store {
 fn directory() -> Result<TempDir, Error> {
     let memory = Path::new("/dev/shm");
     let dir = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
-    dir.map_err(|error| Error::Io { doing: "making a directory".into(), reason: error.to_string() })
+    dir.map_err(|error| Error::io("making a directory", &error))
 }
 
 fn key(number: u64) -> Result<Key, Error> {
@@ -117,7 +117,7 @@ fn appends(criterion: &mut Criterion) {
                 }
                 let position = log
                     .append(&mut frame, Digest::default())
-                    .map_err(|error| Error::Io { doing: "appending".into(), reason: format!("{error:?}") })?;
+                    .map_err(|error| Error::other_io("appending", format!("{error:?}")))?;
                 next = position.next();
                 log.trim(position).map(drop)
             });

@@ -199,7 +199,7 @@ pub(crate) fn decode_frame(stored: &StoredFrame) -> Result<Vec<RaftRecord>, Erro
     for record in Frame::decode(&stored.bytes)?.records {
         if !(1..=FORMAT).contains(&record.kind) {
             let reason = format!("it has format {}, this release reads formats up to {FORMAT}", record.kind);
-            return Err(Error::Io { doing: format!("reading {LOCATION}"), reason });
+            return Err(Error::other_io(format!("reading {LOCATION}"), reason));
         }
         records.push(decode(LOCATION, &record.payload)?);
     }

@@ -44,7 +44,7 @@ impl StoppedLog {
             let table = store.table();
             if table.log_version > LOG_VERSION {
                 let reason = format!("it has log version {}, this release knows {LOG_VERSION}", table.log_version);
-                return Err(Error::Io { doing: format!("reading {LOCATION}"), reason });
+                return Err(Error::other_io(format!("reading {LOCATION}"), reason));
             }
             is_only_voter &= table.voters().eq([id]);
             Ok(())

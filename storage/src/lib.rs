@@ -67,6 +67,7 @@ pub use model::env::{Clock, Entropy, SystemClock, SystemEntropy};
 pub use model::error::Error;
 pub use model::error_kind::ErrorKind;
 pub use model::history::{HistoryErasure, HistoryGap, HistoryLoss, HistoryPolicy, LossCause};
+pub use model::io_cause::IoCause;
 pub use model::manual_clock::ManualClock;
 pub use model::meters::{Counter, Histogram, Meters, WalMeters};
 pub use model::metrics::{Distribution, MemtableSize, Metrics, Sweep, Watches, Written};

@@ -79,3 +79,14 @@ fn a_second_open_is_refused_although_the_lock_file_is_deleted() {
     assert!(refusal.to_string().contains("another process holds it"), "{refusal}");
     assert!(!lock_file.exists());
 }
+
+#[test]
+fn an_io_error_keeps_the_systems_error() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let refusal = Keyspace::builder(file.path().join("below")).open().unwrap_err();
+
+    let Some(Error::Io { cause, .. }) = refusal.source().unwrap().downcast_ref() else { panic!("{refusal:?}") };
+    assert_eq!(cause.kind(), std::io::ErrorKind::NotADirectory);
+    let system = refusal.source().unwrap().source().unwrap().downcast_ref::<std::io::Error>().unwrap();
+    assert_eq!(system.raw_os_error(), Some(20));
+}

@@ -49,10 +49,7 @@ impl RaftStore {
             // The space for the frame was reserved, so the new file was cut too.
             Err(Error::NoSpace) if self.records().log.is_cut() => Ok(()),
             // The new log must not accept other frames without this first one, so the error is fatal.
-            Err(Error::NoSpace) => Err(Error::Io {
-                doing: "beginning a new WAL".to_owned(),
-                reason: "the system refuses the write".to_owned(),
-            }),
+            Err(Error::NoSpace) => Err(Error::other_io("beginning a new WAL", "the system refuses the write")),
             written => written,
         }
     }

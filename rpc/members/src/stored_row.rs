@@ -34,9 +34,11 @@ impl StoredRow {
 
     /// Reads the file; `None` if it is missing. Errors: `Io`, also for a corrupt file, because that harms no data.
     pub fn read(dir: &Path) -> Result<Option<StoredRow>, Error> {
-        let corrupt = |error| Error::Io {
-            doing: format!("read {}", MarkerFile(Entry::OwnMember).path(dir).display()),
-            reason: format!("{error}; remove that file to take the peer URLs from the flags"),
+        let corrupt = |error| {
+            Error::other_io(
+                format!("read {}", MarkerFile(Entry::OwnMember).path(dir).display()),
+                format!("{error}; remove that file to take the peer URLs from the flags"),
+            )
         };
         MarkerFile(Entry::OwnMember).read(dir)?.map(|text| serde_json::from_str(&text).map_err(corrupt)).transpose()
     }

@@ -63,9 +63,7 @@ pub fn free_name(fs: &dyn FileSystem, dir: &Path, name: &str) -> PathBuf {
 pub(crate) fn lock_for_moves(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Box<dyn HeldLock>>, Error> {
     let doing = format!("lock {}", dir.display());
     fs.lock_dir(dir).map_err(|error| match error.kind() {
-        ErrorKind::WouldBlock => {
-            Error::Io { doing, reason: "another process is adopting it, or moving its files".to_owned() }
-        }
+        ErrorKind::WouldBlock => Error::other_io(doing, "another process is adopting it, or moving its files"),
         _ => Error::io(doing, &error),
     })
 }

@@ -44,7 +44,7 @@ impl<'a> HandBack<'a> {
                  there, move it out of the directory",
                 member.display()
             );
-            return Err(Error::Io { doing, reason });
+            return Err(Error::other_io(doing, reason));
         }
 
         let kept = Entry::HandedBack.path(dir);

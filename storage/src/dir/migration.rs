@@ -62,7 +62,7 @@ impl Migration {
     pub fn clear(&self) -> Result<(), Error> {
         let doing = format!("remove {}", self.workshop.display());
         if is_etcds(self.fs.as_ref(), &self.workshop) || contains_etcd(self.fs.as_ref(), &self.workshop) {
-            return Err(Error::Io { doing, reason: "it holds a folder of etcd; move it away".to_owned() });
+            return Err(Error::other_io(doing, "it holds a folder of etcd; move it away"));
         }
         unless_missing(self.fs.remove_tree(&self.workshop)).map_err(|error| Error::io(doing, &error))
     }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use crate::model::io_cause::IoCause;
 use crate::model::types::{LeaseId, Position, Revision, WatchId};
 
 /// Why a request failed, or why the keyspace cannot continue.
@@ -142,8 +143,8 @@ pub enum Error {
     Io {
         /// The operation, with the file.
         doing: String,
-        /// The system's message.
-        reason: String,
+        /// The system's error, which is also the [`source`](std::error::Error::source).
+        cause: IoCause,
     },
     /// Stored data is corrupt: the disk returned bytes that were never written.
     Corrupt {
@@ -169,7 +170,12 @@ impl Error {
 
     /// An input/output error while `doing` something to a named file.
     pub fn io(doing: impl Into<String>, error: &std::io::Error) -> Error {
-        Error::Io { doing: doing.into(), reason: error.to_string() }
+        Error::Io { doing: doing.into(), cause: IoCause::copy_of(error) }
+    }
+
+    /// An input/output error that the system has not reported. Its kind is `Other`.
+    pub fn other_io(doing: impl Into<String>, reason: impl Into<String>) -> Error {
+        Error::io(doing, &std::io::Error::other(reason.into()))
     }
 
     /// Corruption at the location `place`.
@@ -249,7 +255,7 @@ impl fmt::Display for Error {
             }
             Error::NewerFormat { doing, obstacle } => write!(f, "{doing}: {obstacle}; use a newer release"),
             Error::Panicked { thread } => write!(f, "the {thread} thread panicked"),
-            Error::Io { doing, reason } => write!(f, "{doing}: {reason}"),
+            Error::Io { doing, cause } => write!(f, "{doing}: {cause}"),
             Error::Corrupt { place, reason } => write!(f, "{place} is damaged: {reason}"),
             Error::WalMismatch { position, reason } => {
                 write!(f, "the log does not fit at position {position}: {reason}")
@@ -258,4 +264,11 @@ impl fmt::Display for Error {
     }
 }
 
-impl std::error::Error for Error {}
+impl std::error::Error for Error {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Error::Io { cause, .. } => Some(cause.as_ref()),
+            _ => None,
+        }
+    }
+}

@@ -12,6 +12,7 @@ pub(crate) mod error;
 pub(crate) mod error_kind;
 pub(crate) mod fields;
 pub(crate) mod history;
+pub(crate) mod io_cause;
 pub(crate) mod key_cover;
 pub(crate) mod manual_clock;
 pub(crate) mod meters;

@@ -56,5 +56,5 @@ pub(crate) fn wrong(reason: impl Into<String>) -> Error {
 /// The error for a format of a later release.
 pub(crate) fn newer(found: u64, known: u64) -> Error {
     let reason = format!("it has format {found}, this release reads formats up to {known}");
-    Error::Io { doing: "reading a snapshot".into(), reason }
+    Error::other_io("reading a snapshot", reason)
 }

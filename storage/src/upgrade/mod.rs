@@ -76,7 +76,7 @@ fn failure(dir: &Path, error: &io::Error) -> Error {
     let doing = format!("upgrade the files of {}", dir.display());
     if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) {
         let reason = format!("{error}; free 1 MiB on its volume, and start again");
-        return Error::Io { doing, reason };
+        return Error::other_io(doing, reason);
     }
     Error::io(doing, error)
 }

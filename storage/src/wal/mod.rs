@@ -176,7 +176,7 @@ pub trait Wal: Send {
     /// Errors: `NoSpace`; `Io`, also from a WAL that cannot be erased.
     fn erase(&mut self, below: Position, digest: Digest) -> Result<bool, Error> {
         let _ = (below, digest);
-        Err(Error::Io { doing: "erasing the log".into(), reason: "this kind of log cannot be erased".into() })
+        Err(Error::other_io("erasing the log", "this kind of log cannot be erased"))
     }
     /// After the system has refused a write or a new segment, tries to create a segment, if a retry is due. `digest` is
     /// as for `append`.

@@ -178,7 +178,7 @@ impl OwnData {
         let table = RaftStore::open(stopped.records()?)?.newest_table();
         if !table.members.contains_key(&member) {
             let reason = "this member was removed from its cluster".to_owned();
-            return Err(Error::Io { doing: format!("reading {}", dir.display()), reason });
+            return Err(Error::other_io(format!("reading {}", dir.display()), reason));
         }
         let log = Some(StoppedLog::apply_to(&mut stopped)?);
         Ok(OwnData { state: stopped.snapshot(), bootstrap: EtcdBootstrap { cluster, member, table }, log })
@@ -222,15 +222,15 @@ impl OwnData {
 fn check_space(target: &Path, file_bytes: u64) -> Result<(), Error> {
     let needed = file_bytes + SPARE_BYTES;
     match target.ancestors().find_map(|folder| RealFs.volume(folder).ok()) {
-        Some(volume) if volume.free < needed => Err(Error::Io {
-            doing: "writing etcd's folder".to_owned(),
-            reason: format!(
+        Some(volume) if volume.free < needed => Err(Error::other_io(
+            "writing etcd's folder",
+            format!(
                 "it needs {}, because etcd does not compress, and the volume has {} free; enlarge it, or write \
                  to another one with `sternpost export etcd`",
                 text::size::text(needed),
                 text::size::text(volume.free)
             ),
-        }),
+        )),
         _ => Ok(()),
     }
 }

@@ -242,7 +242,7 @@ impl Membership {
             let send = |answer| {
                 runtime
                     .block_on(packets.send_timeout(packet(&answer), STALLED))
-                    .map_err(|error| Error::Io { doing: "sending".into(), reason: error.to_string() })
+                    .map_err(|error| Error::other_io("sending", error.to_string()))
             };
             let member = self.peers.label(to);
             match self.send_state(send) {

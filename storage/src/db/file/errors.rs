@@ -1,6 +1,6 @@
 //! Translates redb's errors: corruption into `Corrupt`, everything else into `Io`, both with the table's name.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use crate::db::file::page::DEAD_END_WORDS;
@@ -27,16 +27,17 @@ pub(crate) fn fault(location: &str, error: redb::Error) -> Error {
         _ => error.to_string(),
     };
     if is_corruption(&error) {
-        Error::corrupt(location, reason)
-    } else {
-        Error::Io { doing: format!("base, {location}"), reason }
+        return Error::corrupt(location, reason);
     }
+
+    let kind = if let redb::Error::Io(cause) = &error { cause.kind() } else { ErrorKind::Other };
+    Error::io(format!("base, {location}"), &io::Error::new(kind, reason))
 }
 
 /// The error of a call that concerns the whole file.
 pub(crate) fn file_fault(doing: &str, file: &Path, error: impl Into<redb::Error>) -> Error {
     match fault(&file.display().to_string(), error.into()) {
-        Error::Io { reason, .. } => Error::Io { doing: doing.to_owned(), reason },
+        Error::Io { cause, .. } => Error::Io { doing: doing.to_owned(), cause },
         corruption => corruption,
     }
 }

@@ -65,7 +65,7 @@ impl Committer {
                 }
                 Err(AppendError::TooLarge { size, limit }) => {
                     let reason = format!("the frame has {size} bytes, but the limit is {limit}");
-                    return Err(Error::Io { doing: "append to the log".into(), reason });
+                    return Err(Error::other_io("append to the log", reason));
                 }
                 Err(AppendError::Final(error)) => return Err(error),
             }

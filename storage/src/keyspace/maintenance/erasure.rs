@@ -107,7 +107,7 @@ impl Keyspace {
         while !is_done()? {
             shared.over().map_or(Ok(()), Err)?;
             if shared.clock.monotonic() > deadline {
-                return Err(Error::Io { doing: "removing them".into(), reason: obstacle.into() });
+                return Err(Error::other_io("removing them", obstacle));
             }
             std::thread::park_timeout(LOOK_AGAIN);
         }

@@ -156,9 +156,11 @@ impl MemberDirectory {
         options: Options,
         environment: &Environment,
     ) -> Result<(MemberDirectory, Digest), Error> {
-        let refusal = || Error::Io {
-            doing: format!("open data directory {}", dir.display()),
-            reason: "it is not as an import or a restore has left it".to_owned(),
+        let refusal = || {
+            Error::other_io(
+                format!("open data directory {}", dir.display()),
+                "it is not as an import or a restore has left it",
+            )
         };
         if Contents::read(environment.fs.as_ref(), dir)? != Contents::Single {
             return Err(refusal());

@@ -90,7 +90,7 @@ fn run(
 ) -> Result<SalvageReport, Error> {
     if to.starts_with(from) {
         let reason = format!("{} lies within {}", to.display(), from.display());
-        return Err(Error::Io { doing: "salvage".to_owned(), reason });
+        return Err(Error::other_io("salvage", reason));
     }
     let (source, lost_identity) = Directory::open_for_salvage(&environment.fs, from)?;
     let mut directory = Directory::open_for_import(&environment.fs, to, environment.entropy.as_ref())?;

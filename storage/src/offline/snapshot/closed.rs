@@ -84,7 +84,7 @@ impl SnapshotStream {
         let directory = Directory::open_read_only(&environment.fs, dir)?;
         if directory.identity.replicated {
             let reason = "it belongs to a member of a cluster; use `sternpost export etcd`".into();
-            return Err(Error::Io { doing: format!("reading {}", dir.display()), reason });
+            return Err(Error::other_io(format!("reading {}", dir.display()), reason));
         }
         let mut closed = ClosedKeyspace::read(directory, environment)?;
         let mut wal = open_read_only(&environment.fs, &closed.directory, Some(held_by(closed.state.applied)))?;

@@ -85,13 +85,13 @@ impl SnapshotFile {
     fn read(fs: &dyn FileSystem, path: &Path, skip_hash_check: bool, due: HashDue) -> Result<SnapshotFile, Error> {
         let doing = format!("reading {}", path.display());
         if fs.metadata(path).is_ok_and(|found| found.is_some_and(|found| found.is_dir)) {
-            return Err(Error::Io { doing, reason: not_a_file(fs, path) });
+            return Err(Error::other_io(doing, not_a_file(fs, path)));
         }
         let file = fs.open(path, OpenMode::Read).map_err(|error| Error::io(&doing, &error))?;
         let lock = match fs.lock(path, "") {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 let reason = "an etcd is running on it: stop it first, or import a snapshot of it".into();
-                return Err(Error::Io { doing, reason });
+                return Err(Error::other_io(doing, reason));
             }
             // Continue without a lock if the file system has none.
             lock => lock.ok(),
@@ -320,7 +320,7 @@ fn not_a_file(fs: &dyn FileSystem, dir: &Path) -> String {
 pub(super) fn placed(error: Error, path: &Path) -> Error {
     match error {
         Error::Corrupt { place, reason } => Error::Corrupt { place: format!("{place} {}", path.display()), reason },
-        Error::Io { reason, .. } => Error::Io { doing: format!("reading {}", path.display()), reason },
+        Error::Io { cause, .. } => Error::Io { doing: format!("reading {}", path.display()), cause },
         other => other,
     }
 }

@@ -59,7 +59,7 @@ impl StoppedEtcd {
         fs.open(path, OpenMode::Read).map_err(|error| Error::io(&doing, &error))?;
         let lock = match fs.lock(path, "") {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                return Err(Error::Io { doing, reason: "an etcd is running on it: stop it first".into() });
+                return Err(Error::other_io(doing, "an etcd is running on it: stop it first"));
             }
             // Continue without a lock if the file system has none.
             lock => lock.ok(),
@@ -74,7 +74,7 @@ impl StoppedEtcd {
         let mut etcd = StoppedEtcd::default();
         let read = etcd.read(&bolt);
         if !bolt.is_same_commit(&open_bolt(fs, path)?) {
-            return Err(Error::Io { doing, reason: "etcd has changed it meanwhile; try again".into() });
+            return Err(Error::other_io(doing, "etcd has changed it meanwhile; try again"));
         }
 
         etcd.storage_version.as_deref().map(check_version).transpose().map_err(|error| placed(error, path))?;

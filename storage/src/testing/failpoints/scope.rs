@@ -137,7 +137,7 @@ pub(crate) fn pass(point: Point) -> Option<Error> {
             std::thread::sleep(time);
             None
         }
-        Action::Error => Some(Error::Io { doing: "passing a failpoint".into(), reason: format!("{point:?}") }),
+        Action::Error => Some(Error::other_io("passing a failpoint", format!("{point:?}"))),
     }
 }
 

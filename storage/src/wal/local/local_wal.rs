@@ -410,9 +410,7 @@ impl LocalWal {
         remove_leftover(&*fs, dir, header)?;
         let segment = segment::create(&*fs, dir, header).map_err(|none| match none {
             NoSegment::Refused(refusal) if refusal.lacks_space() => Error::NoSpace,
-            NoSegment::Refused(refusal) => {
-                Error::Io { doing: "creating a log".to_owned(), reason: refusal.to_string() }
-            }
+            NoSegment::Refused(refusal) => Error::other_io("creating a log", refusal.to_string()),
             NoSegment::Failed(error) => error,
         })?;
         let recovery = Recovery { digest, ..Recovery::default() };
@@ -534,7 +532,7 @@ fn remove_leftover(fs: &dyn FileSystem, dir: &Path, header: Header) -> Result<()
     let Some((oldest, path)) = found.first().cloned() else { return Ok(()) };
     if found.len() > 1 || oldest != first || !recover::is_without_frames(fs, &path, header)? {
         let reason = format!("it holds a log already, with segments from position {oldest}");
-        return Err(Error::Io { doing: format!("creating a log in {}", dir.display()), reason });
+        return Err(Error::other_io(format!("creating a log in {}", dir.display()), reason));
     }
     let gone = fs.remove(&path).and_then(|()| fs.sync_dir(dir));
     gone.map_err(|error| error_at("removing", &path, &error))

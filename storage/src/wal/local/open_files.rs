@@ -129,7 +129,7 @@ impl OpenFiles {
     /// The loss of the data directory, if a check has found it.
     pub(crate) fn loss(&self) -> Option<Error> {
         let (loss, path) = lock(&self.loss).clone()?;
-        Some(Error::Io { doing: format!("writing to {}", path.display()), reason: loss.reason().to_owned() })
+        Some(Error::other_io(format!("writing to {}", path.display()), loss.reason()))
     }
 
     pub(crate) fn kind_of_loss(&self) -> Option<DirectoryLoss> {

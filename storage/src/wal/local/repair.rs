@@ -94,7 +94,7 @@ impl LocalWal {
             }
             if !self.files.is_bound() {
                 let doing = format!("writing to {}", segment.path.display());
-                return self.fail(Error::Io { doing, reason: "it was deleted, replaced or truncated".to_owned() });
+                return self.fail(Error::other_io(doing, "it was deleted, replaced or truncated"));
             }
 
             if !self.has_frames(&segment, next.unwrap_or(self.end)) {

@@ -42,7 +42,7 @@ impl MemoryWal {
     /// Makes the WAL fail permanently.
     pub fn fail(&self) {
         let reason = "the simulated log failed".to_owned();
-        self.lock().failure = Some(Error::Io { doing: "using the log".to_owned(), reason });
+        self.lock().failure = Some(Error::other_io("using the log", reason));
     }
 
     /// Replaces the frame at `position` with a valid frame that has another timestamp. False if there is none.

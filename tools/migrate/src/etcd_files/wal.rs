@@ -44,7 +44,7 @@ impl WalEnding {
         visit_records(dir, applied.index, |record| ending.learn(record))?;
         if ending.member == MemberId(0) {
             let reason = "it holds no write-ahead log of etcd".to_owned();
-            return Err(Error::Io { doing: format!("reading {}", dir.display()), reason });
+            return Err(Error::other_io(format!("reading {}", dir.display()), reason));
         }
         // etcd applies committed entries while it writes them, so the database file may be ahead.
         ending.skip_to(applied);

@@ -201,10 +201,7 @@ impl Bootstrap<'_> {
                     bytes += chunk.len() as u64;
                     Ok(chunk)
                 }
-                other => Err(Error::Io {
-                    doing: "receiving".into(),
-                    reason: other.err().map(String::from).unwrap_or_default(),
-                }),
+                other => Err(Error::other_io("receiving", other.err().map(String::from).unwrap_or_default())),
             }
         });
 

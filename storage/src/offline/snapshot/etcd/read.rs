@@ -273,7 +273,7 @@ pub(in crate::offline::snapshot) fn check_version(value: &[u8]) -> Result<(), Er
             let (major, minor) = STORAGE_VERSION;
             let reason =
                 format!("it has etcd's storage version {shown}, this release reads versions up to {major}.{minor}");
-            Err(Error::Io { doing: "reading a snapshot".into(), reason })
+            Err(Error::other_io("reading a snapshot", reason))
         }
         _ => Err(wrong(format!("storage version {shown} is no version"))),
     }

@@ -100,7 +100,7 @@ impl Store for TestStore {
     }
     fn kept_bytes(&self, command: &Command) -> Result<usize, Error> {
         if self.unreadable.is_some_and(|unreadable| name(command) == unreadable) {
-            return Err(Error::Io { doing: "read".into(), reason: "the disk fails".into() });
+            return Err(Error::other_io("read", "the disk fails"));
         }
         kept_values::kept_bytes(&self.sources, command)
     }
