@@ -177,7 +177,7 @@ impl OwnData {
         let (cluster, member) = stopped.ids();
         let table = RaftStore::open(stopped.records()?)?.newest_table();
         if !table.members.contains_key(&member) {
-            let reason = "this member was removed from its cluster".to_owned();
+            let reason = "this member was removed from its cluster";
             return Err(Error::other_io(format!("reading {}", dir.display()), reason));
         }
         let log = Some(StoppedLog::apply_to(&mut stopped)?);

@@ -83,7 +83,7 @@ impl SnapshotStream {
     pub fn of_directory(dir: &Path, environment: &Environment) -> Result<SnapshotStream, Error> {
         let directory = Directory::open_read_only(&environment.fs, dir)?;
         if directory.identity.replicated {
-            let reason = "it belongs to a member of a cluster; use `sternpost export etcd`".into();
+            let reason = "it belongs to a member of a cluster; use `sternpost export etcd`";
             return Err(Error::other_io(format!("reading {}", dir.display()), reason));
         }
         let mut closed = ClosedKeyspace::read(directory, environment)?;

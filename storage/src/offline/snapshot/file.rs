@@ -90,7 +90,7 @@ impl SnapshotFile {
         let file = fs.open(path, OpenMode::Read).map_err(|error| Error::io(&doing, &error))?;
         let lock = match fs.lock(path, "") {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                let reason = "an etcd is running on it: stop it first, or import a snapshot of it".into();
+                let reason = "an etcd is running on it: stop it first, or import a snapshot of it";
                 return Err(Error::other_io(doing, reason));
             }
             // Continue without a lock if the file system has none.

@@ -43,7 +43,7 @@ impl WalEnding {
         let mut ending = WalEnding { applied, ..WalEnding::default() };
         visit_records(dir, applied.index, |record| ending.learn(record))?;
         if ending.member == MemberId(0) {
-            let reason = "it holds no write-ahead log of etcd".to_owned();
+            let reason = "it holds no write-ahead log of etcd";
             return Err(Error::other_io(format!("reading {}", dir.display()), reason));
         }
         // etcd applies committed entries while it writes them, so the database file may be ahead.
