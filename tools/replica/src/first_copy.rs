@@ -86,7 +86,7 @@ async fn copy(
 
     let mut file = ReplicaFile::new(source.cluster_id, settings.certificate.is_some(), revision_lead);
     file.bump_row = snapshot.bump_row().map(|revision| revision.0);
-    let found = snapshot.info().clone();
+    let found = *snapshot.info();
     let dir = dir.to_owned();
     blocking(move || snapshot.restore_as_replica(&dir, file.encode().as_bytes(), &options, &Environment::system()))
         .await?;
