@@ -42,7 +42,9 @@ impl EtcdReplica {
             let has_caught_up = self.lag.lock().asked > begun;
             if has_caught_up {
                 failures.iter_mut().for_each(String::clear);
-                (pause, stuck_pause, final_at) = (PAUSE_MIN, PAUSE_MIN, None);
+                pause = PAUSE_MIN;
+                stuck_pause = PAUSE_MIN;
+                final_at = None;
             }
 
             let line = interruption.at(url);
