@@ -17,6 +17,7 @@ pub(crate) mod key_cover;
 pub(crate) mod manual_clock;
 pub(crate) mod meters;
 pub(crate) mod metrics;
+mod operation_list;
 pub(crate) mod options;
 pub(crate) mod permit;
 pub(crate) mod reply;

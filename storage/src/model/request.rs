@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::model::error::Error;
+use crate::model::operation_list;
 use crate::model::types::LeaseId;
 
 /// A key: one byte or more.
@@ -312,8 +313,10 @@ pub struct Txn {
     /// The conditions. An empty list is true.
     pub compares: Vec<Compare>,
     /// Operations if all conditions are true.
+    #[serde(deserialize_with = "operation_list::deserialize")]
     pub success: Vec<Op>,
     /// Operations if any condition is false.
+    #[serde(deserialize_with = "operation_list::deserialize")]
     pub failure: Vec<Op>,
 }
 

@@ -307,18 +307,22 @@ pub const COMMAND_BYTES_MAX: usize = MAX_FRAME_LEN - 1024;
 /// The largest command that `KeyspaceBuilder::allow_commands_up_to` can allow, in bytes.
 pub const LARGE_COMMAND_BYTES_MAX: usize = LARGE_FRAME_LEN_MAX - 1024;
 
-/// The limit for decoding, in bytes. bincode counts each number at the width of its type, up to eight bytes, even if it
-/// is encoded in one. With a limit near the payload size, a transaction of many small operations could be logged but
-/// never decoded.
-const DECODE_LIMIT: usize = 16 * LARGE_FRAME_LEN_MAX;
+/// The limit for decoding a record that fits an ordinary frame, in bytes. bincode counts each number at the width of its
+/// type, up to eight bytes, even if it is encoded in one. With a limit near the payload size, a transaction of many
+/// small operations could be logged but never decoded.
+const DECODE_LIMIT: usize = 16 * MAX_FRAME_LEN;
+/// The same for a longer record.
+const LARGE_DECODE_LIMIT: usize = 16 * LARGE_FRAME_LEN_MAX;
 
-/// Variable-length integers keep records small. The limit stops a corrupt length from causing a huge allocation.
-fn config() -> impl bincode::config::Config {
-    bincode::config::standard().with_limit::<DECODE_LIMIT>()
+/// Variable-length integers keep records small. bincode allocates a string's stated length before it reads the bytes,
+/// so only the limit stops a corrupt length from causing a huge allocation. The encoder ignores it.
+fn config<const LIMIT: usize>() -> impl bincode::config::Config {
+    bincode::config::standard().with_limit::<LIMIT>()
 }
 
 fn encode<T: Serialize>(value: &T, out: &mut impl Write) {
-    bincode::serde::encode_into_std_write(value, out, config()).expect("writing to memory cannot fail");
+    bincode::serde::encode_into_std_write(value, out, config::<LARGE_DECODE_LIMIT>())
+        .expect("writing to memory cannot fail");
 }
 
 /// The large values that were written so far.
@@ -411,8 +415,12 @@ fn from_bytes<T: DeserializeOwned>(kind: u8, payload: &Bytes) -> Result<T, Error
 
 /// Decodes the value at the front of a payload. Also returns the number of bytes that it takes.
 fn from_front<T: DeserializeOwned>(kind: u8, payload: &Bytes) -> Result<(T, usize), Error> {
-    bincode::serde::decode_from_slice(payload, config())
-        .map_err(|error| Error::corrupt("log", format!("record of kind {kind}: {error}")))
+    let decoded = if payload.len() <= MAX_FRAME_LEN {
+        bincode::serde::decode_from_slice(payload, config::<DECODE_LIMIT>())
+    } else {
+        bincode::serde::decode_from_slice(payload, config::<LARGE_DECODE_LIMIT>())
+    };
+    decoded.map_err(|error| Error::corrupt("log", format!("record of kind {kind}: {error}")))
 }
 
 #[cfg(test)]
@@ -509,6 +517,40 @@ mod tests {
         assert_eq!(first.path, [TxnOperation { succeeded: false, op: 0 }, TxnOperation { succeeded: true, op: 1 }]);
         assert_eq!(written.get(second.bytes.clone()), Some(vec![3; 70_000].as_slice()));
         assert_eq!(second.path, [TxnOperation { succeeded: false, op: 0 }]);
+    }
+
+    #[test]
+    fn a_short_record_cannot_reserve_the_memory_of_a_large_one() {
+        let key_of_a_gibibyte = Bytes::from_static(&[252, 0, 0, 0, 0x40]);
+        let refused = Command::decode(kind::PUT, &key_of_a_gibibyte).unwrap_err();
+        assert_eq!(refused, Error::corrupt("log", "record of kind 1: LimitExceeded"));
+    }
+
+    #[test]
+    fn a_command_above_the_limit_for_ordinary_records_is_read_back() {
+        let command = Command::Put(put(vec![1; DECODE_LIMIT]));
+        let mut written = Vec::new();
+        command.write(&mut written, usize::MAX);
+        assert!(Command::decode(kind::PUT, &written.into()) == Ok(command));
+    }
+
+    #[test]
+    fn a_record_that_is_nested_too_deep_is_corrupt() {
+        // Each outer level has no conditions, and one transaction in one of its two lists.
+        let in_success = |depth: usize| [[0, 1, 3].repeat(depth - 1), vec![0; 3 + depth - 1]].concat();
+        let in_failure = |depth: usize| [[0, 0, 1, 3].repeat(depth - 1), vec![0; 3]].concat();
+        let check = move || {
+            for depth in [Txn::NESTING_MAX + 1, 500_000, Txn::NESTING_MAX] {
+                for payload in [in_success(depth), in_failure(depth)] {
+                    match Command::decode(kind::TXN, &payload.into()) {
+                        Ok(_) => assert_eq!(depth, Txn::NESTING_MAX),
+                        Err(error) => assert!(depth > Txn::NESTING_MAX && error.to_string().contains("nested deeper")),
+                    }
+                }
+            }
+        };
+        let thread = std::thread::Builder::new().stack_size(crate::keyspace::lifecycle::open::COMMITTER_STACK);
+        thread.spawn(check).unwrap().join().unwrap();
     }
 
     #[test]
