@@ -191,6 +191,9 @@ impl SnapshotWalk {
         }
         let block = header.read(&content, &mut self.found)?;
         match (block, self.head) {
+            (Block::Head(head), None) if head.revision.0 == i64::MAX => {
+                return Err(wrong(format!("no store reaches its revision {}", head.revision)));
+            }
             (Block::Head(head), None) => self.head = Some(head),
             (Block::Head(_), Some(_)) | (_, None) => return Err(wrong("its head is not its first block")),
             (Block::Leases(leases), Some(_)) => self.take_leases(leases)?,
