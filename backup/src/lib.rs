@@ -48,6 +48,8 @@ mod bucket;
 mod catalog;
 mod error;
 mod format;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz_tests;
 mod misdating;
 mod ownership;
 mod reading;

@@ -11,6 +11,8 @@ mod algorithm;
 mod certificate;
 mod chain;
 mod encoding;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz_tests;
 mod hosts;
 mod keys;
 mod locations;

@@ -20,6 +20,8 @@ mod edit;
 mod encode;
 mod encryption;
 mod frame;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz_tests;
 mod history_rule;
 mod identity;
 mod json;

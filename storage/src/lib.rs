@@ -11,6 +11,8 @@ mod db;
 pub mod dir;
 mod engine;
 pub mod fs;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz_tests;
 mod keyspace;
 mod locks;
 mod memtable;

@@ -58,6 +58,8 @@ mod codec;
 pub(crate) mod copy;
 mod corruption;
 pub(crate) mod file;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz_tests;
 mod kept_size;
 mod open;
 mod read;

@@ -142,3 +142,10 @@ pub fn constrained() -> [Vec<CustomExtension>; 3] {
         vec![names(&own), policy(SILVER)],
     ]
 }
+
+/// The `constrained` chain in DER, the root first, and then the end entity and its issuer.
+pub fn constrained_der() -> Vec<u8> {
+    let levels = constrained();
+    let chain = TestChain::new(&levels.each_ref().map(Vec::as_slice));
+    [chain.root.der()].into_iter().chain(&chain.presented).flat_map(|one| one.to_vec()).collect()
+}

@@ -12,6 +12,7 @@
 mod busy_threads;
 #[cfg(feature = "pki")]
 pub mod chains;
+pub mod fuzz;
 #[cfg(feature = "model")]
 pub mod model;
 #[cfg(feature = "pki")]

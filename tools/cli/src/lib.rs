@@ -67,6 +67,8 @@ mod verify;
 pub use command_line::help_as_flag;
 use console::conclude_with_figures;
 use error::CommandError;
+#[cfg(any(test, fuzzing))]
+pub use keys::fuzz_tests;
 pub use stop::Stop;
 
 /// Every command that this crate runs, in the order of the help.

@@ -15,4 +15,6 @@ mod adoption;
 mod etcd_files;
 
 pub use adoption::{AdoptionFlags, Finding, MigrationCheck, Severity, Topic, mount_point_obstacle};
+#[cfg(any(test, fuzzing))]
+pub use etcd_files::fuzz_tests;
 pub use etcd_files::{DATABASE_FILE, EtcdBootstrap, WAL_FOLDER};

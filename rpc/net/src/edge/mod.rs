@@ -55,6 +55,8 @@ pub use descriptors::{connections_max, connections_max_embedded};
 pub use endpoint::{Address, Endpoint, Serves};
 pub use handlers::SameTask;
 pub use http2::Http2Ban;
+#[cfg(any(test, fuzzing))]
+pub use http2::fuzz_tests;
 pub use limits::Limits;
 pub use listen::{Listener, bind};
 pub use origins::{WebSettings, authority, host_name};

@@ -1,5 +1,7 @@
 //! The gRPC codec: protobuf with bytes kept as `Bytes`, and transactions decoded without recursion.
 
+#[cfg(any(test, fuzzing))]
+pub mod fuzz_tests;
 mod lists;
 mod nested;
 

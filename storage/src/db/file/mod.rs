@@ -38,6 +38,8 @@
 pub(super) mod backend;
 mod checksums;
 pub(super) mod errors;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz_tests;
 pub(super) mod guard;
 pub(crate) mod pacer;
 mod page;

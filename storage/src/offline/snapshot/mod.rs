@@ -7,6 +7,8 @@ mod closed;
 mod contents;
 mod etcd;
 mod file;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz_tests;
 mod hashed;
 mod origin;
 mod save;

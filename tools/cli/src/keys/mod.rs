@@ -6,6 +6,8 @@ pub(super) mod del;
 pub(super) mod dump;
 mod exceptions;
 mod file;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz_tests;
 pub(super) mod get;
 mod json;
 mod live_keys;

@@ -1,6 +1,8 @@
 //! The files in etcd's folder `member`, beside its database file: read for an adoption, written for a hand-back.
 
 mod folder;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz_tests;
 mod member_change;
 mod member_row;
 mod raft_members;

@@ -27,6 +27,8 @@
 mod authority;
 mod ban;
 mod frame_head;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz_tests;
 mod reader;
 pub(super) mod reset_streams;
 mod small_frames;

@@ -32,7 +32,7 @@ use crate::fs::File;
 mod cursor;
 mod live;
 mod page;
-#[cfg(test)]
+#[cfg(any(test, fuzzing))]
 pub(super) mod samples;
 #[cfg(test)]
 mod tests;

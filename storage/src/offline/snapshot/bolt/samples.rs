@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::page::HEADER_LEN;
-use super::{MAGIC, VERSION, fnv1a};
+use super::{MAGIC, META_LEN, VERSION, fnv1a};
 
 /// An entry of a bucket.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,6 +25,12 @@ pub(in crate::offline::snapshot) fn file(page_size: usize, content: &Tree) -> Ve
     writer.meta(0, empty, pages, 6);
     writer.meta(1, root, pages, 7);
     writer.bytes
+}
+
+/// Gives a meta page the checksum of its fields.
+pub(in crate::offline::snapshot) fn correct_meta(page: &mut [u8]) {
+    let (fields, checksum) = page[HEADER_LEN..][..META_LEN].split_last_chunk_mut().expect("a meta has a checksum");
+    *checksum = fnv1a(fields).to_le_bytes();
 }
 
 /// A page's elements: flags, key, value.
