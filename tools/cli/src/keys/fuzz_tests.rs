@@ -45,5 +45,5 @@ fn seeds() -> Vec<Vec<u8>> {
 
 #[test]
 fn no_mutation_of_a_seed_breaks_a_parser() {
-    TARGETS.into_iter().for_each(|target| kit::fuzz::replay(target, 1000));
+    TARGETS.into_iter().for_each(|target| kit::fuzz::replay(target, 5000));
 }
