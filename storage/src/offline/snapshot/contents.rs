@@ -28,5 +28,6 @@ impl From<BlockContents> for FileContents {
 }
 
 pub(super) fn imported(lease: Lease) -> ImportedLease {
-    ImportedLease { id: lease.id, ttl: lease.ttl, remaining: (lease.left_ms / 1000).clamp(0, lease.ttl) }
+    // A file may state a TTL below 0, which the import refuses.
+    ImportedLease { id: lease.id, ttl: lease.ttl, remaining: (lease.left_ms / 1000).clamp(0, lease.ttl.max(0)) }
 }

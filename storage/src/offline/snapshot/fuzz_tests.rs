@@ -47,11 +47,14 @@ fn read_whole(fs: &SimFs) -> Result<SnapshotFile, Error> {
 fn etcd_import(input: &[u8]) -> bool {
     let fs = disk_with(FILE, &file_of(input));
     let _ = StoppedEtcd::peek(&fs, Path::new(FILE));
-    let Ok(file) = read_whole(&fs) else { return false };
+    read_whole(&fs).and_then(|file| restore(&file)).is_ok()
+}
 
+fn restore(file: &SnapshotFile) -> Result<(), Error> {
+    let fs = SimFs::new();
     let environment =
         Environment { fs: Arc::new(fs), clock: Arc::new(SystemClock::new()), entropy: Arc::new(SystemEntropy) };
-    file.restore(Path::new("/data"), 0, &Options::standard(), &environment).is_ok()
+    file.restore(Path::new("/data"), 0, &Options::standard(), &environment).map(drop)
 }
 
 /// A row is its bucket's number, the lengths of key and value, each as a u8, and then the key and the value.
@@ -178,4 +181,12 @@ fn an_old_snapshot_at_the_highest_revision_is_corrupt() {
     bytes[36..44].copy_from_slice(&i64::MAX.to_le_bytes());
     let refused = read_old_snapshot(&bytes).unwrap_err();
     assert!(matches!(&refused, Error::Corrupt { reason, .. } if reason.contains("no store reaches")), "{refused}");
+}
+
+#[test]
+fn an_old_snapshot_with_a_negative_ttl_is_corrupt() {
+    let mut bytes = old_snapshot_seeds().remove(0);
+    bytes[76..84].copy_from_slice(&(-5_i64).to_le_bytes());
+    let refused = restore(&read_old_snapshot(&bytes).unwrap()).unwrap_err();
+    assert!(matches!(&refused, Error::Corrupt { reason, .. } if reason.contains("a TTL of -5 s")), "{refused}");
 }
