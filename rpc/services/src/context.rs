@@ -77,18 +77,6 @@ impl Context {
         self.config.state.replica.get()
     }
 
-    /// What to do about a store that is full or nearly so.
-    pub(super) fn full_store_advice(&self, may_see_keys: bool) -> Option<String> {
-        let full_store = self.config.state.metrics.space.full_store()?;
-        if self.replica().is_some() {
-            return Some(
-                "a replica must have all that its etcd has, so raise --quota-backend-bytes, or enlarge its volume"
-                    .to_owned(),
-            );
-        }
-        Some(full_store.advice(may_see_keys))
-    }
-
     /// Answers a stream of requests with `answer`, until the future from `end` resolves with an error. `end` is told
     /// whether the client has asked for a member with a leader.
     pub(super) fn while_led<R, T, S, E>(

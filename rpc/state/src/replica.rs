@@ -8,6 +8,9 @@ use rpc_wire::pb::sternpost::v1 as pb;
 use storage::LeaseId;
 use tonic::Status;
 
+/// A replica vouches for a time only if it had all of the source's changes at most so long before.
+pub const DATING_ERROR_MAX: Duration = Duration::from_secs(5);
+
 /// The link of a server to the etcd that it follows, its *source*.
 #[tonic::async_trait]
 pub trait Replica: Debug + Send + Sync {

@@ -107,7 +107,9 @@ impl Fullness {
             // The server frees those by itself.
             Ok(FullCause::Revisions) if !refuses && compacts_early => metrics.space.set_full_store(None),
             Ok(cause) => {
-                let full_store = FullStore { by_volume: space.limit.by_volume, cause, compacted, compacts_early };
+                let is_replica = keyspace.server().is_replica();
+                let full_store =
+                    FullStore { by_volume: space.limit.by_volume, cause, compacted, compacts_early, is_replica };
                 if is_first_refusal || has_other_subject(&full_store, metrics) {
                     log(&full_store, refused);
                 }

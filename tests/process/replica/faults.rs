@@ -136,6 +136,7 @@ async fn a_time_at_which_the_replica_was_away_is_refused() {
     late.spawn();
     await_output(&late, "status", "does not follow etcd").await;
     sleep(Duration::from_secs(1)).await;
+    late.client_command("show a --at 1s").run().check(1, "its last revision is 2");
     source.start_again().await;
     await_output(&late, "status", "is healthy").await;
     check_equal(&source, &late).await;
@@ -163,18 +164,27 @@ async fn an_encrypted_namespace_that_was_deleted_unseen_is_not_restored_as_termi
     run_all(&source, &[&put("namespaces/kube-system", "active")]);
     let mut replica = replica_of(&source).await;
     run_all(&source, &[&put("namespaces/shop", "active"), &put("secrets/shop/token", "secret")]);
+    run_all(&source, &[&put("namespaces/again", "active"), &put("secrets/again/token", "secret")]);
+    // These two changes look like the beginning of a deletion.
+    run_all(&source, &[&put("namespaces/edited", "active"), &put("secrets/edited/token", "secret")]);
+    run_all(&source, &[&put("namespaces/edited", "labelled"), "del /registry/secrets/edited/token"]);
     check_equal(&source, &replica).await;
     replica.kill();
 
     run_all(&source, &[&put("namespaces/shop", "marked"), "del /registry/secrets/shop/token"]);
     run_all(&source, &[&put("namespaces/shop", "emptied"), "del /registry/namespaces/shop"]);
+    run_all(&source, &[&put("namespaces/again", "marked"), "del /registry/secrets/again/token"]);
+    run_all(&source, &["del /registry/namespaces/again", &put("namespaces/again", "new")]);
+    run_all(&source, &["del /registry/namespaces/edited"]);
     sleep(Duration::from_secs(6)).await;
     replica.start_again().await;
     check_equal(&source, &replica).await;
 
-    replica.client_command("undo ns/shop --yes").run().check(1, "--to 4");
+    replica.client_command("undo ns/shop --yes").run().check(1, "--to 10");
+    replica.client_command("undo ns/again --yes").run().check(1, "--to 14");
+    replica.client_command("undo ns/edited --yes").run().check(1, "--to 8");
     assert_eq!(source.run("get /registry/namespaces/shop").unwrap(), "");
-    replica.client_command("undo ns/shop --to 4 --yes").run().check(0, "wrote 2 keys");
+    replica.client_command("undo ns/shop --to 10 --yes").run().check(0, "wrote 2 keys");
     assert!(source.run("get /registry/namespaces/shop").unwrap().contains(":active"));
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::{FutureExt, TryStreamExt};
 use prost::Message;
-use rpc_state::replica::Replica;
+use rpc_state::replica::{DATING_ERROR_MAX, Replica};
 use rpc_wire::pb::etcdserverpb::WatchResponse;
 use rpc_wire::pb::mvccpb::Event;
 use rpc_wire::pb::mvccpb::event::EventType;
@@ -25,8 +25,6 @@ const BATCH_REVISIONS: usize = 4096;
 const BATCH_BYTES: usize = 8 << 20;
 /// A busy source causes one fsync in this time, not one for each write. Its disk may be the replica's.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
-/// A revision gets the time of its arrival only if the replica had all of the source's changes at most so long before.
-const DATING_ERROR_MAX: Duration = Duration::from_secs(5);
 
 /// The watch of one connection.
 pub(crate) struct Feed<'a> {

@@ -6,9 +6,11 @@ mod skip_scan;
 mod values;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
+use rpc_state::replica::DATING_ERROR_MAX;
 use rpc_wire::pb::sternpost::v1 as pb;
 use rpc_wire::pb::sternpost::v1::history_server::History;
 use rpc_wire::pb::sternpost::v1::resolve_request::When;
@@ -56,6 +58,16 @@ impl History for HistoryService {
         let mut resolved = read.await??;
 
         resolved.replica = self.0.config.state.replica_status();
+        // A listing may begin at such a time, because it shows no state.
+        if let (Some(asked), Some(replica)) = (resolved.asked, self.0.replica())
+            && matches!(when, Some(When::TimeMs(_) | When::AgoMs(1..)))
+            && !at_least_floor
+            && Duration::from_millis(now_ms.saturating_sub(asked.time_ms)) + DATING_ERROR_MAX
+                < replica.unconfirmed_for()
+            && asked.revision == resolved.now.unwrap_or_default().revision
+        {
+            return Err(status::after_last_contact(asked.revision));
+        }
         if let (Some(asked), Some(replica)) = (&mut resolved.asked, &resolved.replica)
             && let Some(hole) = replica.holes.iter().find(|hole| (hole.first..hole.last).contains(&asked.revision))
         {

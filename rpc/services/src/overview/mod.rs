@@ -40,7 +40,7 @@ impl Overview {
         let now_ms = keyspace.server().wall_ms();
         let backup = config.state.backup.status();
         let certificates = config.state.metrics.certificates.all();
-        let full_store = self.context.full_store_advice(may_see_keys);
+        let full_store = config.state.metrics.space.full_store().map(|full| full.advice(may_see_keys));
         let corruption = keyspace.corruption();
         let replica = config.state.replica_status();
         let facts = HealthFacts {

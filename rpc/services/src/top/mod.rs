@@ -82,8 +82,9 @@ impl Activity for ActivityService {
             let mut table = TopTable::new(&scope, request.by(), sizes.last.as_deref());
             let traffic = reports.iter().filter_map(|report| report.traffic.as_ref()).flatten();
             traffic.for_each(|traffic| table.add(traffic, &viewer));
+            let full_store = context.config.state.metrics.space.full_store();
             Ok(pb::TopResponse {
-                full_store: context.full_store_advice(!viewer.is_limited()).unwrap_or_default(),
+                full_store: full_store.map(|full| full.advice(!viewer.is_limited())).unwrap_or_default(),
                 revision: revision.0,
                 sizes: sizes.last.as_ref().map(|census| census.age(revision)),
                 is_counting: sizes.is_counting,

@@ -38,6 +38,8 @@ pub struct FullStore {
     pub compacted: Revision,
     /// The server compacts early, so the user need not. A compaction by hand would drop the kept history.
     pub compacts_early: bool,
+    /// A replica can neither delete keys nor compact.
+    pub is_replica: bool,
 }
 
 /// What fills a store.
@@ -174,6 +176,9 @@ impl FullStore {
             if self.by_volume { ("volume", "enlarge the volume") } else { ("quota", "raise --quota-backend-bytes") };
         let and_compact = if self.compacts_early { "" } else { " and run `sternpost compact`" };
         match &self.cause {
+            FullCause::Revisions | FullCause::LiveData(_) if self.is_replica => {
+                format!("a replica must have all that its etcd has, so {enlarge}")
+            }
             FullCause::Revisions if self.compacts_early => {
                 format!("old revisions fill the {limit}; the server compacts them, so try again shortly, or {enlarge}")
             }

@@ -173,6 +173,13 @@ pub fn undated(first: i64, last: i64) -> Status {
     ))
 }
 
+/// A time at which a replica was away from its source, and has not caught up since.
+pub fn after_last_contact(revision: i64) -> Status {
+    Status::failed_precondition(format!(
+        "the replica did not follow etcd at that time, and has not caught up; its last revision is {revision}"
+    ))
+}
+
 /// A revision that a replica has missed.
 pub fn in_hole(Hole { first, last }: Hole) -> Status {
     let before = first - 1;

@@ -30,6 +30,13 @@ impl HistoryRequest<'_> {
         }
         self.note_holes(client, &replica.holes).await;
         if self.writes {
+            // etcd waits without end for the Raft index in a simple token that it has not issued. A JWT has three parts.
+            let token = client.connection().token()?;
+            if token.is_some_and(|token| token.as_bytes().split(|byte| *byte == b'.').count() != 3) {
+                return Err(
+                    "an undo at a replica writes to its etcd, where this token is not valid; give --user".into()
+                );
+            }
             let source = connect_to_source(client, &replica, self.write_to).await.map_err(|why| {
                 format!(
                     "an undo at a replica writes to its etcd, with your credentials; --write-to names other URLs: {why}"
@@ -70,10 +77,6 @@ async fn connect_to_source(
 ) -> Result<Client, CommandError> {
     let cluster_id = status.cluster_id;
     let connection = replica.connection().at(if write_to.is_empty() { &status.urls } else { write_to });
-    // etcd waits without end for the Raft index in a simple token that it has not issued. A JWT has three parts.
-    if connection.token()?.is_some_and(|token| token.as_bytes().split(|byte| *byte == b'.').count() != 3) {
-        return Err("a simple token of the replica is not valid there, so give --user".into());
-    }
     if write_to.is_empty() {
         // A login would go there before any check.
         for own in replica.connection().at(&[replica.name().to_owned()]).targets()? {

@@ -9,10 +9,14 @@
 //! - Any other object may have no mark. Without `--force`, it is withheld if it was written in the last `SPAN_MS`.
 //! - Where an undated revision leaves that open, the object is withheld in either case.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+
 use bytes::Bytes;
-use objects::ReadableValue;
 use objects::keys::NAMESPACES;
+use objects::{ReadableValue, escaped_line};
 use rpc_wire::pb::mvccpb::KeyValue;
+use storage::shell;
 use tonic::Status;
 
 use super::left_out::LeftOutReason;
@@ -282,7 +286,7 @@ impl KeyDeletion {
         let earlier = versions.iter().take(versions.len().saturating_sub(1)).skip(count);
         let undated = earlier.take_while(|write| write.moment.time_ms == 0).count();
         let moments = versions.iter().take(count + undated).map(|it| it.moment).collect();
-        Ok(LastWrites { moments, are_likely: likely > 0 && undated == 0 })
+        Ok(LastWrites { moments, are_likely: likely > 0 && undated == 0 && self.moment.time_ms > 0 })
     }
 
     /// The warning that the `skipped` writes of an opaque object, newest first, count as part of its deletion.
@@ -291,8 +295,10 @@ impl KeyDeletion {
         let seconds = self.moment.time_ms.saturating_sub(first.time_ms).div_ceil(1000).max(1);
         Some(format!(
             "the writes of the {seconds} s before its deletion count as part of it, so it returns as of revision {}; \
-             if they were edits, undo this key with --to {} --changed --force",
+             if they were edits, run `sternpost undo {} --to {} --changed --force`",
             first.revision - 1,
+            // As TYPE/NAME, a namespace would stand for its objects too.
+            escaped_line(shell::quoted(OsStr::from_bytes(&self.key))),
             self.written
         ))
     }

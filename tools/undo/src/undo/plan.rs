@@ -135,6 +135,16 @@ impl UndoPlan {
 
     /// Checks each restored object in the version that is written, which may be older than `scope.to`.
     pub(super) fn review_revived(&mut self, scope: &UndoScope) {
+        // A namespace or definition that was created again needs no write. But without the start of its deletion, the
+        // plan lacks its objects.
+        for (key, why) in
+            self.left_out.iter_mut().filter(|(key, why)| why.is_spared() && scope.selection.is_container(key))
+        {
+            if let Some(writes) = scope.changes.unknown_starts.get(key) {
+                *why = LeftOutReason::UnknownStart(writes.clone());
+            }
+        }
+
         self.actions.retain(|action| {
             let folder = scope.selection.registry.folder(&action.key);
             if action.revives.is_none() {
