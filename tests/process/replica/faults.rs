@@ -107,6 +107,27 @@ async fn a_hole_is_named_and_what_was_deleted_in_it_can_be_restored() {
 }
 
 #[tokio::test]
+async fn a_long_backlog_arrives_whole_and_in_order() {
+    let (source, client) = source().await;
+    let mut replica = replica_of(&source).await;
+    replica.kill();
+    let writers = (0..65).map(|writer| {
+        let mut client = client.clone();
+        async move {
+            for nth in 0..100 {
+                client.put(format!("key{writer}"), nth.to_string(), None).await.unwrap();
+            }
+        }
+    });
+    tokio::task::JoinSet::from_iter(writers).join_all().await;
+
+    replica.start_again().await;
+    await_output(&replica, "status", "at revision 6501").await;
+    check_equal(&source, &replica).await;
+    assert!(!replica.log().contains("does not follow"), "{}", replica.log());
+}
+
+#[tokio::test]
 async fn a_time_at_which_the_replica_was_away_is_refused() {
     let now = || time_argument(SystemTime::now());
     let (mut source, _) = source().await;

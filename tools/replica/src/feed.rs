@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, TryStreamExt};
 use prost::Message;
 use rpc_state::replica::{DATING_ERROR_MAX, Replica};
@@ -13,12 +14,13 @@ use rpc_wire::pb::mvccpb::event::EventType;
 use rpc_wire::status;
 use storage::{Error, Revision, SourceChange, SourcePut, SourceRecord};
 use tokio::time::{Instant, sleep_until, timeout};
+use tonic::Status;
 
-use crate::blocking;
 use crate::interruption::Interruption;
 use crate::polls::STALL_TIMEOUT;
 use crate::replica::EtcdReplica;
-use crate::source::{Source, WatchResponses};
+use crate::source::Source;
+use crate::{backlog, blocking};
 
 /// The limits of the revisions that are queued in the store together. A larger revision goes alone.
 const BATCH_REVISIONS: usize = 4096;
@@ -30,7 +32,7 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct Feed<'a> {
     replica: &'a EtcdReplica,
     source: &'a Source,
-    responses: WatchResponses,
+    responses: BoxStream<'a, Result<WatchResponse, Status>>,
     /// The revisions that have arrived and are not applied. etcd never splits one between two responses.
     arrived: VecDeque<(i64, Vec<SourceChange>)>,
     arrived_bytes: usize,
@@ -53,7 +55,7 @@ impl<'a> Feed<'a> {
             own = blocking(move || keyspace.server().stored_changes(last, last, 0)).await?;
         }
 
-        let responses = source.watch_all(if own.is_empty() { last.next() } else { last }).await?;
+        let responses = backlog::watch_all(source, if own.is_empty() { last.next() } else { last });
         let mut feed = Feed { replica, source, responses, arrived: VecDeque::new(), arrived_bytes: 0 };
         if own.is_empty() {
             let earlier_lead = replica.file.lock().revision_lead;

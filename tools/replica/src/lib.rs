@@ -21,6 +21,7 @@
 //! The crate is internal to Sternpost, and has no stable API.
 
 mod admission;
+mod backlog;
 mod downloads;
 mod feed;
 mod first_copy;

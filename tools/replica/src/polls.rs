@@ -27,6 +27,8 @@ const USER_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The questions for TTLs that are under way at the same time.
 const LEASES_AT_ONCE: usize = 32;
+/// A busy etcd refuses that question after a second. A new connection would make it read the backlog again.
+const LEASE_TRIES: usize = 10;
 
 /// Whether authentication is on, and the revision of users and roles.
 pub(crate) type AuthState = (bool, u64);
@@ -90,7 +92,15 @@ impl EtcdReplica {
 
     /// Copies those of these leases that the source still has, with their TTLs.
     pub(crate) async fn copy_leases(&self, source: &Source, ids: BTreeSet<LeaseId>) -> Result<(), Interruption> {
-        let answers = stream::iter(ids).map(|id| source.time_to_live(id)).buffer_unordered(LEASES_AT_ONCE);
+        let ask = async |id| {
+            for _ in 1..LEASE_TRIES {
+                if let Ok(answer) = source.time_to_live(id).await {
+                    return Ok(answer);
+                }
+            }
+            source.time_to_live(id).await
+        };
+        let answers = stream::iter(ids).map(ask).buffer_unordered(LEASES_AT_ONCE);
         let answers: Vec<_> = answers.try_collect().await?;
 
         let living = answers.iter().filter(|lease| lease.granted_ttl > 0);

@@ -150,7 +150,7 @@ impl Source {
         }
 
         // Only the cancellation of a watch names the compacted revision.
-        let mut responses = self.watch(Bytes::new(), known).await?;
+        let mut responses = self.watch(Bytes::new(), &[known]).await?;
         while let Some(response) = within(CALL_TIMEOUT, responses.try_next()).await? {
             if response.compact_revision > 0 {
                 return Ok(Some(Revision(response.compact_revision)));
@@ -159,16 +159,23 @@ impl Source {
         Err(status::stopped())
     }
 
-    /// Watches all keys. The member ends the watch if it loses its leader.
-    pub(crate) async fn watch_all(&self, from: Revision) -> Result<WatchResponses, Status> {
-        self.watch(ZERO, from).await
+    /// Watches all keys from each of these revisions, on one stream. The member ends it if it loses its leader.
+    pub(crate) async fn watch_all(&self, starts: &[Revision]) -> Result<WatchResponses, Status> {
+        self.watch(ZERO, starts).await
     }
 
-    async fn watch(&self, range_end: Bytes, from: Revision) -> Result<WatchResponses, Status> {
-        // With `fragment`, etcd would take quadratic time for a large revision.
-        let create = pb::WatchCreateRequest { key: ZERO, range_end, start_revision: from.0, ..Default::default() };
-        let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-        within(CALL_TIMEOUT, self.client.watch(|| stream::iter([request.clone()]).chain(stream::pending()))).await
+    async fn watch(&self, range_end: Bytes, starts: &[Revision]) -> Result<WatchResponses, Status> {
+        let requests = Vec::from_iter(starts.iter().map(|from| {
+            // With `fragment`, etcd would take quadratic time for a large revision.
+            let create = pb::WatchCreateRequest {
+                key: ZERO,
+                range_end: range_end.clone(),
+                start_revision: from.0,
+                ..Default::default()
+            };
+            pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+        }));
+        within(CALL_TIMEOUT, self.client.watch(|| stream::iter(requests.clone()).chain(stream::pending()))).await
     }
 
     pub(crate) async fn leases(&self) -> Result<pb::LeaseLeasesResponse, Status> {

@@ -1,0 +1,121 @@
+//! A watch of all keys that catches up without stalling etcd.
+//!
+//! For a watch that is behind, etcd reads all later revisions under its writers' lock, sends the first 1,000, and reads
+//! the rest again 100 ms later. Under load, such a watch would hold up etcd's writes and never catch up. But one read
+//! serves all watches that are behind. So a *round* opens many watches, 1,000 revisions apart, and takes only the first
+//! response of each.
+
+use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::ops::RangeInclusive;
+
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+use prost::Message;
+use rpc_wire::pb::etcdserverpb::WatchResponse;
+use rpc_wire::pb::mvccpb::Event;
+use rpc_wire::status;
+use storage::Revision;
+use tonic::Status;
+
+use crate::source::{Source, WatchResponses};
+
+/// The revisions that etcd sends in one response. With another number, a round only gains less.
+const RESPONSE_REVISIONS: i64 = 1000;
+/// A single watch may be so many revisions behind.
+const BACKLOG_MAX: i64 = 4 * RESPONSE_REVISIONS;
+/// The watches of a round. etcd queues 128 responses for a stream.
+const WATCHES_MAX: i64 = 100;
+/// Beyond this many bytes, a round drops its newest responses.
+const ROUND_BYTES_MAX: usize = 256 << 20;
+
+/// The responses with all revisions from `from` on, in order. A response that cancels a watch is passed on.
+pub(crate) fn watch_all(source: &Source, from: Revision) -> BoxStream<'_, Result<WatchResponse, Status>> {
+    let watch = CatchingUp { source, next: from.0, ready: VecDeque::new(), single: None, watches_max: WATCHES_MAX };
+    stream::try_unfold(watch, async |mut watch| Ok(watch.next_response().await?.map(|response| (response, watch))))
+        .boxed()
+}
+
+struct CatchingUp<'a> {
+    source: &'a Source,
+    /// The first revision that is neither passed on nor ready.
+    next: i64,
+    ready: VecDeque<WatchResponse>,
+    /// The watch that is open while the backlog is short.
+    single: Option<WatchResponses>,
+    /// Twice the responses that the last round could use, so that large values are not fetched in vain.
+    watches_max: i64,
+}
+
+impl CatchingUp<'_> {
+    async fn next_response(&mut self) -> Result<Option<WatchResponse>, Status> {
+        loop {
+            if let Some(response) = self.ready.pop_front() {
+                return Ok(Some(response));
+            }
+            if let Some(single) = &mut self.single {
+                let Some(response) = single.try_next().await? else { return Ok(None) };
+                if let Some(revisions) = revisions_of(&response)? {
+                    self.next = revisions.end() + 1;
+                    if response.header.unwrap_or_default().revision - self.next > BACKLOG_MAX {
+                        self.single = None;
+                    }
+                }
+                return Ok(Some(response));
+            }
+
+            let backlog = self.source.revision().await?.0 - self.next;
+            if backlog > BACKLOG_MAX {
+                self.run_round((backlog / RESPONSE_REVISIONS + 1).min(self.watches_max)).await?;
+            } else {
+                self.single = Some(self.source.watch_all(&[Revision(self.next)]).await?);
+            }
+        }
+    }
+
+    async fn run_round(&mut self, watches: i64) -> Result<(), Status> {
+        let starts = Vec::from_iter((0..watches).map(|nth| Revision(self.next + nth * RESPONSE_REVISIONS)));
+        let mut responses = self.source.watch_all(&starts).await?;
+        let mut answered = HashSet::new();
+        let mut by_first = BTreeMap::new();
+        let mut bytes = 0;
+        while answered.len() < starts.len() {
+            let response = responses.try_next().await?.ok_or_else(status::stopped)?;
+            if response.canceled || response.compact_revision > 0 {
+                self.ready.push_back(response);
+                return Ok(());
+            }
+            if let Some(revisions) = revisions_of(&response)?
+                && answered.insert(response.watch_id)
+            {
+                bytes += response.encoded_len();
+                by_first.insert(*revisions.start(), (*revisions.end(), response));
+            }
+            while bytes > ROUND_BYTES_MAX
+                && by_first.len() > 1
+                && let Some((_, (_, newest))) = by_first.pop_last()
+            {
+                bytes -= newest.encoded_len();
+            }
+        }
+
+        let mut used = 0;
+        for (first, (last, response)) in by_first {
+            // The feed reports a gap before the first response. After any other, the next round begins there.
+            if used > 0 && first != self.next {
+                break;
+            }
+            self.next = last + 1;
+            self.ready.push_back(response);
+            used += 1;
+        }
+        self.watches_max = (2 * used).min(WATCHES_MAX);
+        Ok(())
+    }
+}
+
+/// `None` for a response without events.
+fn revisions_of(response: &WatchResponse) -> Result<Option<RangeInclusive<i64>>, Status> {
+    let Some((first, last)) = response.events.first().zip(response.events.last()) else { return Ok(None) };
+    let [first, last] = [first, last].map(|event| Event::decode(event.clone()).map_err(status::unreadable));
+    Ok(Some(first?.kv.unwrap_or_default().mod_revision..=last?.kv.unwrap_or_default().mod_revision))
+}
