@@ -125,6 +125,7 @@ async fn a_long_backlog_arrives_whole_and_in_order() {
     await_output(&replica, "status", "at revision 6501").await;
     check_equal(&source, &replica).await;
     assert!(!replica.log().contains("does not follow"), "{}", replica.log());
+    Metrics::reach(&source.url(), "etcd_debugging_mvcc_watcher_total", 1.0).await;
 }
 
 #[tokio::test]
@@ -202,6 +203,7 @@ async fn an_encrypted_namespace_that_was_deleted_unseen_is_not_restored_as_termi
     check_equal(&source, &replica).await;
 
     replica.client_command("undo ns/shop --yes").run().check(1, "--to 10");
+    replica.client_command("undo ns/shop --yes --force").run().check(1, "--to 10");
     replica.client_command("undo ns/again --yes").run().check(1, "--to 14");
     replica.client_command("undo ns/edited --yes").run().check(1, "--to 8");
     assert_eq!(source.run("get /registry/namespaces/shop").unwrap(), "");

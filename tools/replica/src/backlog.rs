@@ -23,14 +23,15 @@ use crate::source::{Source, WatchResponses};
 const RESPONSE_REVISIONS: i64 = 1000;
 /// A single watch may be so many revisions behind.
 const BACKLOG_MAX: i64 = 4 * RESPONSE_REVISIONS;
-/// The watches of a round. etcd queues 128 responses for a stream.
-const WATCHES_MAX: i64 = 100;
+/// The watches of the first round, and of any. etcd tests each revision for each watch, under the same lock.
+const WATCHES_FIRST: i64 = 8;
+const WATCHES_MAX: i64 = 32;
 /// Beyond this many bytes, a round drops its newest responses.
 const ROUND_BYTES_MAX: usize = 256 << 20;
 
 /// The responses with all revisions from `from` on, in order. A response that cancels a watch is passed on.
 pub(crate) fn watch_all(source: &Source, from: Revision) -> BoxStream<'_, Result<WatchResponse, Status>> {
-    let watch = CatchingUp { source, next: from.0, ready: VecDeque::new(), single: None, watches_max: WATCHES_MAX };
+    let watch = CatchingUp { source, next: from.0, ready: VecDeque::new(), single: None, watches_max: WATCHES_FIRST };
     stream::try_unfold(watch, async |mut watch| Ok(watch.next_response().await?.map(|response| (response, watch))))
         .boxed()
 }
@@ -79,7 +80,14 @@ impl CatchingUp<'_> {
         let mut by_first = BTreeMap::new();
         let mut bytes = 0;
         while answered.len() < starts.len() {
-            let response = responses.try_next().await?.ok_or_else(status::stopped)?;
+            let response = match responses.try_next().await {
+                // A later response may be too large. The revisions before it must not be lost with it.
+                Err(_) if watches > 1 => {
+                    self.watches_max = 1;
+                    return Ok(());
+                }
+                response => response?.ok_or_else(status::stopped)?,
+            };
             if response.canceled || response.compact_revision > 0 {
                 self.ready.push_back(response);
                 return Ok(());

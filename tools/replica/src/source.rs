@@ -175,7 +175,8 @@ impl Source {
             };
             pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
         }));
-        within(CALL_TIMEOUT, self.client.watch(|| stream::iter(requests.clone()).chain(stream::pending()))).await
+        // etcd goes on after the last request. While the requests stay open, dropping the responses cancels no watch.
+        within(CALL_TIMEOUT, self.client.watch(|| stream::iter(requests.clone()))).await
     }
 
     pub(crate) async fn leases(&self) -> Result<pb::LeaseLeasesResponse, Status> {

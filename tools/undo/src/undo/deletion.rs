@@ -66,6 +66,8 @@ pub(super) struct LastWrites {
     pub(super) moments: Vec<pb::Moment>,
     /// True if the writes closely precede a deletion. Otherwise they are part of it only if a finalizer was slow.
     pub(super) are_likely: bool,
+    /// False if the deletion or one of the writes has no time. They are never likely then.
+    pub(super) are_dated: bool,
 }
 
 impl KeyDeletion {
@@ -286,7 +288,8 @@ impl KeyDeletion {
         let earlier = versions.iter().take(versions.len().saturating_sub(1)).skip(count);
         let undated = earlier.take_while(|write| write.moment.time_ms == 0).count();
         let moments = versions.iter().take(count + undated).map(|it| it.moment).collect();
-        Ok(LastWrites { moments, are_likely: likely > 0 && undated == 0 && self.moment.time_ms > 0 })
+        let are_dated = undated == 0 && self.moment.time_ms > 0;
+        Ok(LastWrites { moments, are_likely: likely > 0 && are_dated, are_dated })
     }
 
     /// The warning that the `skipped` writes of an opaque object, newest first, count as part of its deletion.

@@ -256,10 +256,13 @@ impl<'a> DependentSearch<'a> {
 
         let has_mark = deletion.always_has_mark(selection);
         let floor = if has_mark { self.floor } else { self.floor.max(changes.since) };
-        let LastWrites { moments, are_likely } = deletion.last_writes(self.client, selection, floor).await?;
+        let LastWrites { moments, are_likely, are_dated } = deletion.last_writes(self.client, selection, floor).await?;
         Ok(match moments.last().zip(moments.first()) {
             _ if are_likely && (*force || has_mark) => DeletionStart::Guess(moments),
-            Some((first, last)) if !force => DeletionStart::Unknown(RevisionSet::span(first.revision, last.revision)),
+            // Even `--force` must not take the last version where that is known to have a mark.
+            Some((first, last)) if !force || (has_mark && !are_dated) => {
+                DeletionStart::Unknown(RevisionSet::span(first.revision, last.revision))
+            }
             _ => DeletionStart::At(deletion.began),
         })
     }
