@@ -110,6 +110,9 @@ async fn a_hole_is_named_and_what_was_deleted_in_it_can_be_restored() {
 async fn a_long_backlog_arrives_whole_and_in_order() {
     let (source, client) = source().await;
     let mut replica = replica_of(&source).await;
+    // Unlike etcd, this source logs concurrent writes as one entry. Without a change to compare, that looks like a restore.
+    run_all(&source, &["put first 1"]);
+    check_equal(&source, &replica).await;
     replica.kill();
     let writers = (0..65).map(|writer| {
         let mut client = client.clone();
@@ -122,7 +125,7 @@ async fn a_long_backlog_arrives_whole_and_in_order() {
     tokio::task::JoinSet::from_iter(writers).join_all().await;
 
     replica.start_again().await;
-    await_output(&replica, "status", "at revision 6501").await;
+    await_output(&replica, "status", "at revision 6502").await;
     check_equal(&source, &replica).await;
     assert!(!replica.log().contains("does not follow"), "{}", replica.log());
     Metrics::reach(&source.url(), "etcd_debugging_mvcc_watcher_total", 1.0).await;
