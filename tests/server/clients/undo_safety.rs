@@ -118,7 +118,7 @@ async fn the_plan_names_the_opaque_writes_that_it_skips_and_skips_none_before_th
         &server,
         "--deleted --since 1 --dry-run --force",
         0,
-        &["as of revision 2; if they were edits, run `sternpost undo /registry/secrets/a/db --to 3"],
+        &["as of revision 2; if they were edits, run `sternpost undo secrets/a/db --to 3"],
     );
     check(&server, &format!("-n a --to {edited}"), 0, &[]);
     assert!(text(&mut client, "secrets/a/db").await.ends_with("last"));
