@@ -70,6 +70,8 @@ pub enum Entry {
     SourceSnapshot,
     /// Such a snapshot while it is fetched or read.
     SourceSnapshotDraft,
+    /// The changes that the source has made since that snapshot, until a start takes them over.
+    SourceSpool,
     /// Held while a keyspace is open or read. Names the process that opened it last, or filled it.
     Lock,
     /// etcd's folder, ours, or the guard: an empty file that keeps etcd from starting here.
@@ -128,7 +130,7 @@ pub(super) struct Row {
 
 /// Entries move in this order. A replacement must move the WAL first and the identity last.
 #[rustfmt::skip]
-static TABLE: [Row; 42] = {
+static TABLE: [Row; 43] = {
     use Effect::{Allows, Blocks};
     use Fate::{Moves, Stays};
 
@@ -167,8 +169,9 @@ static TABLE: [Row; 42] = {
         row(Entry::RootPassword,    "root-password",   Moves, Stays, Moves, Blocks),
         row(Entry::Replica,         "replica",         Moves, Stays, Moves, Blocks),
         row(Entry::SourceSnapshot,  "source.db",       Moves, Stays, Moves, Blocks),
-        // A first copy that was cut off may have left it.
+        // A first copy that was cut off may have left them.
         row(Entry::SourceSnapshotDraft, "source.new",  Moves, Stays, Moves, Allows),
+        row(Entry::SourceSpool,     "source.spool",    Moves, Stays, Moves, Allows),
         row(Entry::Lock,            "lock",            Moves, Stays, Moves, Allows),
         row(Entry::EtcdMember,      "member",          Stays, Stays, Stays, Allows),
         row(Entry::SnapGuard,       "snap",            Stays, Stays, Stays, Allows),

@@ -43,6 +43,8 @@ func storiesOf(version string) []story {
 		{version, "lease revoked", dropsRevokedLease},
 		{version, "lease granted again", followsLeaseGrantedAgain},
 		{version, "repeated key", followsCompactionOfRepeatedKey},
+		{version, "absences", catchesUpAfterAbsences},
+		{version, "full replica", fullReplicaFetchesNoSnapshot},
 		{version, "no writes", neverWrites},
 		{version, "restore, written past", stopsAfterRestore},
 		{version, "restore, bumped", stopsAfterBumpedRestore},

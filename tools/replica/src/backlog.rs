@@ -3,7 +3,7 @@
 //! For a watch that is behind, etcd reads all later revisions under its writers' lock, sends the first 1,000, and reads
 //! the rest again 100 ms later. Under load, such a watch would hold up etcd's writes and never catch up. But one read
 //! serves all watches that are behind. So a *round* opens many watches, 1,000 revisions apart, and takes only the first
-//! response of each.
+//! response of each. Even one read of a long backlog would stall etcd for seconds, so the replica then copies a snapshot.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::ops::RangeInclusive;
@@ -17,23 +17,23 @@ use rpc_wire::status;
 use storage::Revision;
 use tonic::Status;
 
+use crate::interruption::Interruption;
 use crate::source::{Source, WatchResponses};
 
 /// The revisions that etcd sends in one response. With another number, a round only gains less.
 const RESPONSE_REVISIONS: i64 = 1000;
 /// A single watch may be so many revisions behind.
-const BACKLOG_MAX: i64 = 4 * RESPONSE_REVISIONS;
-/// The watches of the first round, and of any. etcd tests each revision for each watch, under the same lock.
-const WATCHES_FIRST: i64 = 8;
-const WATCHES_MAX: i64 = 32;
+const SINGLE_BACKLOG_MAX: i64 = 4 * RESPONSE_REVISIONS;
+/// The most watches of a round. etcd reads their backlog of Kubernetes' objects in about half a second.
+const WATCHES_MAX: i64 = 16;
+const ROUND_BACKLOG_MAX: i64 = WATCHES_MAX * RESPONSE_REVISIONS;
 /// Beyond this many bytes, a round drops its newest responses.
 const ROUND_BYTES_MAX: usize = 256 << 20;
 
-/// The responses with all revisions from `from` on, in order. A response that cancels a watch is passed on.
-pub(crate) fn watch_all(source: &Source, from: Revision) -> BoxStream<'_, Result<WatchResponse, Status>> {
-    let watch = CatchingUp { source, next: from.0, ready: VecDeque::new(), single: None, watches_max: WATCHES_FIRST };
-    stream::try_unfold(watch, async |mut watch| Ok(watch.next_response().await?.map(|response| (response, watch))))
-        .boxed()
+/// The responses with all revisions from `from` on, in order. It ends only with an error.
+pub(crate) fn watch_all(source: &Source, from: Revision) -> BoxStream<'_, Result<WatchResponse, Interruption>> {
+    let watch = CatchingUp { source, next: from.0, ready: VecDeque::new(), single: None, watches_max: WATCHES_MAX };
+    stream::try_unfold(watch, async |mut watch| Ok(Some((watch.next_response().await?, watch)))).boxed()
 }
 
 struct CatchingUp<'a> {
@@ -48,24 +48,27 @@ struct CatchingUp<'a> {
 }
 
 impl CatchingUp<'_> {
-    async fn next_response(&mut self) -> Result<Option<WatchResponse>, Status> {
+    async fn next_response(&mut self) -> Result<WatchResponse, Interruption> {
         loop {
             if let Some(response) = self.ready.pop_front() {
-                return Ok(Some(response));
+                return Ok(response);
             }
             if let Some(single) = &mut self.single {
-                let Some(response) = single.try_next().await? else { return Ok(None) };
+                let response = of_living_watch(single.try_next().await?)?;
                 if let Some(revisions) = revisions_of(&response)? {
                     self.next = revisions.end() + 1;
-                    if response.header.unwrap_or_default().revision - self.next > BACKLOG_MAX {
+                    if response.header.unwrap_or_default().revision - self.next > SINGLE_BACKLOG_MAX {
                         self.single = None;
                     }
                 }
-                return Ok(Some(response));
+                return Ok(response);
             }
 
             let backlog = self.source.revision().await?.0 - self.next;
-            if backlog > BACKLOG_MAX {
+            if backlog >= ROUND_BACKLOG_MAX {
+                return Err(Interruption::FAR_BEHIND);
+            }
+            if backlog > SINGLE_BACKLOG_MAX {
                 self.run_round((backlog / RESPONSE_REVISIONS + 1).min(self.watches_max)).await?;
             } else {
                 self.single = Some(self.source.watch_all(&[Revision(self.next)]).await?);
@@ -73,7 +76,7 @@ impl CatchingUp<'_> {
         }
     }
 
-    async fn run_round(&mut self, watches: i64) -> Result<(), Status> {
+    async fn run_round(&mut self, watches: i64) -> Result<(), Interruption> {
         let starts = Vec::from_iter((0..watches).map(|nth| Revision(self.next + nth * RESPONSE_REVISIONS)));
         let mut responses = self.source.watch_all(&starts).await?;
         let mut answered = HashSet::new();
@@ -86,12 +89,8 @@ impl CatchingUp<'_> {
                     self.watches_max = 1;
                     return Ok(());
                 }
-                response => response?.ok_or_else(status::stopped)?,
+                response => of_living_watch(response?)?,
             };
-            if response.canceled || response.compact_revision > 0 {
-                self.ready.push_back(response);
-                return Ok(());
-            }
             if let Some(revisions) = revisions_of(&response)?
                 && answered.insert(response.watch_id)
             {
@@ -121,8 +120,19 @@ impl CatchingUp<'_> {
     }
 }
 
+fn of_living_watch(response: Option<WatchResponse>) -> Result<WatchResponse, Interruption> {
+    let response = response.ok_or_else(Interruption::watch_ended)?;
+    if response.compact_revision > 0 {
+        return Err(Interruption::COMPACTED_PAST);
+    }
+    if response.canceled {
+        return Err(Interruption::Passing(format!("it has cancelled the watch: {:?}", response.cancel_reason)));
+    }
+    Ok(response)
+}
+
 /// `None` for a response without events.
-fn revisions_of(response: &WatchResponse) -> Result<Option<RangeInclusive<i64>>, Status> {
+pub(crate) fn revisions_of(response: &WatchResponse) -> Result<Option<RangeInclusive<i64>>, Status> {
     let Some((first, last)) = response.events.first().zip(response.events.last()) else { return Ok(None) };
     let [first, last] = [first, last].map(|event| Event::decode(event.clone()).map_err(status::unreadable));
     Ok(Some(first?.kv.unwrap_or_default().mod_revision..=last?.kv.unwrap_or_default().mod_revision))

@@ -1,12 +1,14 @@
 //! Spaces the downloads of snapshots, which are costly for etcd.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
 use crate::interruption::Interruption;
 use crate::source::{Download, Purpose, Source};
+use crate::spool::NewSpool;
 
 /// The pause after a download doubles within these bounds, until one has served its purpose.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
@@ -24,6 +26,17 @@ impl DownloadTurns {
     pub(crate) fn new(has_copied: bool) -> DownloadTurns {
         let pause = if has_copied { PAUSE_MIN } else { Duration::ZERO };
         DownloadTurns { next: Instant::now() + pause, pause }
+    }
+
+    /// Begins a spool, and then fetches a snapshot of the keys.
+    pub(crate) async fn download_with_spool(
+        &mut self,
+        source: &Arc<Source>,
+        dir: &Path,
+    ) -> Result<(Download, NewSpool), Interruption> {
+        sleep_until(self.next).await;
+        let spool = NewSpool::begin(source, dir).await?;
+        Ok((self.download(source, dir, Purpose::Keys).await?, spool))
     }
 
     pub(crate) async fn download(

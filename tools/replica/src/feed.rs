@@ -14,12 +14,12 @@ use rpc_wire::pb::mvccpb::event::EventType;
 use rpc_wire::status;
 use storage::{Error, Revision, SourceChange, SourcePut, SourceRecord};
 use tokio::time::{Instant, sleep_until, timeout};
-use tonic::Status;
 
 use crate::interruption::Interruption;
 use crate::polls::STALL_TIMEOUT;
 use crate::replica::EtcdReplica;
 use crate::source::Source;
+use crate::spool::Spool;
 use crate::{backlog, blocking};
 
 /// The limits of the revisions that are queued in the store together. A larger revision goes alone.
@@ -32,13 +32,32 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct Feed<'a> {
     replica: &'a EtcdReplica,
     source: &'a Source,
-    responses: BoxStream<'a, Result<WatchResponse, Status>>,
+    responses: BoxStream<'a, Result<WatchResponse, Interruption>>,
     /// The revisions that have arrived and are not applied. etcd never splits one between two responses.
     arrived: VecDeque<(i64, Vec<SourceChange>)>,
     arrived_bytes: usize,
 }
 
 impl<'a> Feed<'a> {
+    /// Applies the revisions of the spool that the replica lacks.
+    pub(crate) async fn drain(replica: &'a EtcdReplica, source: &'a Source, spool: Spool) -> Result<(), Interruption> {
+        let mut feed =
+            Feed { replica, source, responses: spool.responses(), arrived: VecDeque::new(), arrived_bytes: 0 };
+        while let Some(response) = feed.responses.try_next().await? {
+            feed.take(Some(response))?;
+            while feed.arrived.front().is_some_and(|(revision, _)| *revision <= replica.keyspace.revision().0) {
+                feed.next_revision();
+            }
+            while feed.has_batch() {
+                feed.apply_batch(Origin::Spool).await?;
+            }
+        }
+        while !feed.arrived.is_empty() {
+            feed.apply_batch(Origin::Spool).await?;
+        }
+        Ok(())
+    }
+
     /// Opens the watch at the replica's last revision, and checks that the source has the same changes there.
     ///
     /// The changes of a compacted revision are incomplete on either side, so the watch then begins behind it, and only
@@ -83,7 +102,7 @@ impl<'a> Feed<'a> {
             // What has arrived before a failure of the watch is still applied: etcd may be about to compact it.
             let gathered = self.gather();
             while !self.arrived.is_empty() {
-                self.apply_batch().await?;
+                self.apply_batch(Origin::Watch).await?;
             }
             if gathered? == Gathered::All {
                 sleep_until(next_batch).await;
@@ -101,7 +120,7 @@ impl<'a> Feed<'a> {
 
     /// Takes the responses that have arrived, up to the size of a batch.
     fn gather(&mut self) -> Result<Gathered, Interruption> {
-        while self.arrived.len() < BATCH_REVISIONS && self.arrived_bytes < BATCH_BYTES {
+        while !self.has_batch() {
             // Tokio would otherwise report an empty stream after 128 responses, to let other tasks run.
             let next = tokio::task::unconstrained(self.responses.try_next()).now_or_never();
             let Some(response) = next else { return Ok(Gathered::All) };
@@ -110,16 +129,12 @@ impl<'a> Feed<'a> {
         Ok(Gathered::Batch)
     }
 
-    fn take(&mut self, response: Option<WatchResponse>) -> Result<(), Interruption> {
-        let response = response.ok_or_else(|| Interruption::Passing("it has ended the watch".to_owned()))?;
-        if response.compact_revision > 0 {
-            return Err(Interruption::COMPACTED_PAST);
-        }
-        if response.canceled {
-            return Err(Interruption::Passing(format!("it has cancelled the watch: {:?}", response.cancel_reason)));
-        }
+    fn has_batch(&self) -> bool {
+        self.arrived.len() >= BATCH_REVISIONS || self.arrived_bytes >= BATCH_BYTES
+    }
 
-        for event in response.events {
+    fn take(&mut self, response: Option<WatchResponse>) -> Result<(), Interruption> {
+        for event in response.ok_or_else(Interruption::watch_ended)?.events {
             let (revision, mut change) = change_of(Event::decode(event).map_err(status::unreadable)?);
             self.arrived_bytes += bytes_of(&change);
             match self.arrived.back_mut() {
@@ -139,7 +154,7 @@ impl<'a> Feed<'a> {
         Some((revision, changes))
     }
 
-    async fn apply_batch(&mut self) -> Result<(), Interruption> {
+    async fn apply_batch(&mut self, origin: Origin) -> Result<(), Interruption> {
         let bytes_before = self.arrived_bytes;
         let mut batch = Vec::new();
         while batch.len() < BATCH_REVISIONS && bytes_before - self.arrived_bytes < BATCH_BYTES {
@@ -156,7 +171,7 @@ impl<'a> Feed<'a> {
         self.replica.copy_leases(self.source, leases?).await?;
 
         let keyspace = &self.replica.keyspace;
-        let is_late = self.replica.unconfirmed_for() > DATING_ERROR_MAX;
+        let is_late = origin == Origin::Spool || self.replica.unconfirmed_for() > DATING_ERROR_MAX;
         let record = if is_late { SourceRecord::Late } else { SourceRecord::Revision };
         let queue = |(revision, changes)| (revision, keyspace.server().replicate(record(revision, changes)));
         let mut failure = None;
@@ -179,6 +194,12 @@ impl<'a> Feed<'a> {
             ))),
         }
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    Watch,
+    Spool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

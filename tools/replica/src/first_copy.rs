@@ -1,6 +1,7 @@
 //! Fills an empty data directory from a snapshot of the source, and keeps replicas and other stores apart.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use storage::dir::{Contents, Entry, blocks_restore, inspect, locate};
@@ -14,7 +15,7 @@ use crate::downloads::DownloadTurns;
 use crate::interruption::Interruption;
 use crate::replica_file::ReplicaFile;
 use crate::settings::ReplicaSettings;
-use crate::source::{Download, Purpose, Source, remove_draft};
+use crate::source::{Download, Source, remove_draft};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -74,13 +75,13 @@ async fn copy(
     options: Options,
     downloads: &mut DownloadTurns,
 ) -> Result<(), Interruption> {
-    let source = Source::connect(settings, url).await?;
+    let source = Arc::new(Source::connect(settings, url).await?);
     // A member that is cut off would serve a snapshot too, but no linearizable read.
     let revision_lead = source.revision_lead().await?;
 
     RealFs.create_dir(dir).map_err(|error| Error::io(format!("create {}", dir.display()), &error))?;
     remove_draft(dir)?;
-    let Download { snapshot, path } = downloads.download(&source, dir, Purpose::Keys).await?;
+    let (Download { snapshot, path }, spool) = downloads.download_with_spool(&source, dir).await?;
     // The snapshot stays open, and takes no space once the process ends.
     drop(path);
 
@@ -90,6 +91,7 @@ async fn copy(
     let dir = dir.to_owned();
     blocking(move || snapshot.restore_as_replica(&dir, file.encode().as_bytes(), &options, &Environment::system()))
         .await?;
+    spool.leave_for_start();
     info!(from = source.url, revision = %found.revision, keys = found.keys, "made the first copy of etcd");
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use storage::Revision;
+use storage::{AlarmKind, Error, Revision};
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
@@ -15,6 +15,7 @@ use crate::interruption::Interruption;
 use crate::replica::{EtcdReplica, Link};
 use crate::replica_file::ReplicaFile;
 use crate::source::Source;
+use crate::spool::Spool;
 
 /// The pause before the next attempt doubles within these bounds.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -24,7 +25,7 @@ const STUCK_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 impl EtcdReplica {
     /// Runs until the replica stops for good, or has fetched a snapshot. `has_copied` says that this start has applied one.
-    pub(crate) async fn follow(self: Arc<Self>, has_copied: bool) {
+    pub(crate) async fn follow(self: Arc<Self>, has_copied: bool, mut spool: Option<Spool>) {
         let mut downloads = DownloadTurns::new(has_copied);
         let mut pause = PAUSE_MIN;
         // A member that is down must not shorten the pauses at the others.
@@ -34,7 +35,7 @@ impl EtcdReplica {
 
         for (index, url) in self.settings.urls.iter().enumerate().cycle() {
             let begun = Instant::now();
-            let Err(interruption) = self.follow_member(url, &mut downloads).await else { return };
+            let Err(interruption) = self.follow_member(url, &mut downloads, &mut spool).await else { return };
             if self.keyspace.server().barrier().is_err() {
                 // The server is ending.
                 return;
@@ -77,16 +78,32 @@ impl EtcdReplica {
     }
 
     /// Succeeds only with a snapshot for the next start.
-    async fn follow_member(self: &Arc<Self>, url: &str, downloads: &mut DownloadTurns) -> Result<(), Interruption> {
-        let source = Arc::new(Source::connect(&self.settings, url).await?);
-        let own = self.file.lock().cluster_id;
-        if source.cluster_id != own {
-            return Err(Interruption::OtherCluster { found: source.cluster_id, own });
+    async fn follow_member(
+        self: &Arc<Self>,
+        url: &str,
+        downloads: &mut DownloadTurns,
+        spool: &mut Option<Spool>,
+    ) -> Result<(), Interruption> {
+        let source = self.connect(url).await?;
+        if spool.is_some() {
+            self.copy_users(&source, downloads, None).await?;
+        }
+        // etcd may have compacted these revisions, so they precede the checks of the watch.
+        if let Some(spool) = spool.take() {
+            let before = self.keyspace.revision();
+            Feed::drain(self, &source, spool).await?;
+            let revisions = self.keyspace.revision().0 - before.0;
+            info!(revisions, "applied the changes that etcd has made during the copy");
         }
 
         let Err(interruption) = self.follow_watch(&source, downloads).await;
         if !matches!(interruption, Interruption::NeedsSnapshot(_)) {
             return Err(interruption);
+        }
+        // A copy ignores the quota, and a full replica would soon need the next. Only a hole brings a compaction.
+        let is_full = self.keyspace.status().alarms.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace);
+        if is_full && interruption == Interruption::FAR_BEHIND {
+            return Err(Error::NoSpace.into());
         }
         let line = interruption.at(url);
         warn!(revision = %self.keyspace.revision(), "{line}");
@@ -94,6 +111,26 @@ impl EtcdReplica {
         self.fetch_snapshot(&source, downloads).await?;
         self.link.send_replace(Link::HasSnapshot);
         Ok(())
+    }
+
+    async fn connect(&self, url: &str) -> Result<Arc<Source>, Interruption> {
+        let source = Source::connect(&self.settings, url).await?;
+        let own = self.file.lock().cluster_id;
+        if source.cluster_id != own {
+            return Err(Interruption::OtherCluster { found: source.cluster_id, own });
+        }
+        Ok(Arc::new(source))
+    }
+
+    /// The first member that answers, unless the source was restored since the replica last followed or copied it.
+    pub(crate) async fn connect_to_same_life(&self) -> Result<Arc<Source>, Interruption> {
+        let earlier_lead = self.file.lock().revision_lead;
+        for url in &self.settings.urls {
+            if let Ok(source) = self.connect(url).await {
+                return source.check_same_life(earlier_lead).await.map(|()| source);
+            }
+        }
+        Err(Interruption::Passing("no member answers".to_owned()))
     }
 
     async fn follow_watch(

@@ -1,6 +1,6 @@
-//! Brings a replica up to a new snapshot, after the source has compacted revisions that it lacks.
+//! Brings a replica up to a new snapshot, after an absence that is too long for a watch.
 //!
-//! Those revisions are a *hole*. The snapshot has the last put of each key that survived them, and the replica adds a
+//! Revisions that the source has compacted meanwhile are a *hole*. The snapshot has the last put of each key that survived them, and the replica adds a
 //! deletion for each key that did not. So its state at the end of the hole is exact, and its earlier history stays.
 //!
 //! The states on the way never existed. So the running replica only fetches and checks the snapshot, and the next start
@@ -23,7 +23,7 @@ use crate::downloads::DownloadTurns;
 use crate::feed::bytes_of;
 use crate::interruption::Interruption;
 use crate::replica::EtcdReplica;
-use crate::source::{Download, Purpose, Source};
+use crate::source::{Download, Source};
 
 /// The limits of the records that are queued in the store together.
 const QUEUED_RECORDS: usize = 4096;
@@ -38,7 +38,7 @@ impl EtcdReplica {
     /// Leaves a snapshot for the next start, if it continues the replica's data.
     pub(crate) async fn fetch_snapshot(
         self: &Arc<Self>,
-        source: &Source,
+        source: &Arc<Source>,
         downloads: &mut DownloadTurns,
     ) -> Result<(), Interruption> {
         let earlier_lead = self.file.lock().revision_lead;
@@ -46,22 +46,27 @@ impl EtcdReplica {
         if source.auth_status().await?.enabled {
             self.require_logins().await;
         }
-        let Download { snapshot, path } = downloads.download(source, &self.dir, Purpose::Keys).await?;
+        let (Download { snapshot, path }, spool) = downloads.download_with_spool(source, &self.dir).await?;
 
         let replica = Arc::clone(self);
         blocking(move || {
             let view = replica.keyspace.history();
-            if !continues(&snapshot, &view)? {
+            let deleted = deleted_keys(&snapshot, &view)?;
+            // Without a hole, the snapshot has every deletion.
+            let has_lost_keys = !deleted.is_empty() && snapshot.info().compacted <= view.current();
+            if has_lost_keys || !continues(&snapshot, &view)? {
                 let sign = format!("its snapshot contradicts the replica at revision {}", view.current());
                 return Err(Interruption::diverged(sign));
             }
-            if largest_record_bytes(&snapshot, &view)? > LARGE_COMMAND_BYTES_MAX {
+            if largest_record_bytes(&snapshot, &view, &deleted)? > LARGE_COMMAND_BYTES_MAX {
                 let limit = text::size::text(LARGE_COMMAND_BYTES_MAX as u64);
                 return Err(Interruption::Final(format!("one revision, or the deletions of a hole, exceed {limit}")));
             }
             let kept = Entry::SourceSnapshot.path(&replica.dir);
             let renamed = path.persist(&kept).map_err(|error| error.error).and_then(|()| RealFs.sync_dir(&replica.dir));
-            Ok(renamed.map_err(|error| Error::io(format!("write {}", kept.display()), &error))?)
+            renamed.map_err(|error| Error::io(format!("write {}", kept.display()), &error))?;
+            spool.leave_for_start();
+            Ok(())
         })
         .await
     }
@@ -160,7 +165,7 @@ fn continues(snapshot: &SnapshotFile, view: &HistoryView) -> Result<bool, Error>
 }
 
 /// An upper bound for the largest record that applying the snapshot logs.
-fn largest_record_bytes(snapshot: &SnapshotFile, view: &HistoryView) -> Result<usize, Error> {
+fn largest_record_bytes(snapshot: &SnapshotFile, view: &HistoryView, deleted: &[Bytes]) -> Result<usize, Error> {
     let mut revision = (Revision(0), 0);
     let mut largest = 0;
     snapshot.each_change(|change| {
@@ -174,7 +179,7 @@ fn largest_record_bytes(snapshot: &SnapshotFile, view: &HistoryView) -> Result<u
         }
         Ok(())
     })?;
-    Ok(largest + deleted_keys(snapshot, view)?.iter().map(|key| key.len() + DELETION_BYTES).sum::<usize>())
+    Ok(largest + deleted.iter().map(|key| key.len() + DELETION_BYTES).sum::<usize>())
 }
 
 /// The replica's keys whose deletion the source has compacted. A key that was created again has another create revision.

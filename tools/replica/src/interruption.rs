@@ -6,7 +6,7 @@ use tools_undo::ClientError;
 use tools_undo::dial::innermost;
 
 /// Each prints as one line without a key's name, because every user of the replica may see it.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Interruption {
     /// The same or another member may do later.
     #[error("{0}")]
@@ -58,6 +58,12 @@ impl Interruption {
     pub(crate) const COMPACTED_PAST: Interruption =
         Interruption::NeedsSnapshot("etcd has compacted revisions that the replica lacks");
     pub(crate) const TOO_LARGE: Interruption = Interruption::NeedsSnapshot("a message of etcd's watch is too large");
+    pub(crate) const FAR_BEHIND: Interruption =
+        Interruption::NeedsSnapshot("the replica lacks so many revisions that a watch would stall etcd");
+
+    pub(crate) fn watch_ended() -> Interruption {
+        Interruption::Passing("it has ended the watch".to_owned())
+    }
 
     /// The source's history is no longer the replica's.
     pub(crate) fn diverged(sign: impl std::fmt::Display) -> Interruption {

@@ -9,9 +9,11 @@
 //! | `replica.rs` | answers the services: the barrier and the status |
 //! | `follow.rs` | connects to a member, checks that it continues the replica, and tries the next after a failure |
 //! | `feed.rs` | applies the watch |
+//! | `backlog.rs` | catches up on a short absence |
+//! | `spool.rs` | keeps the watch during a copy |
 //! | `polls.rs` | copies what no watch tells: compactions, leases, users and roles |
 //! | `hashes.rs` | compares `HashKV` |
-//! | `hole.rs` | applies a new snapshot, after the source has compacted revisions that the replica lacks |
+//! | `hole.rs` | applies a new snapshot, after a long absence |
 //! | `downloads.rs` | spaces the downloads of snapshots |
 //! | `admission.rs` | refuses the calls that a replica must not serve |
 //! | `replica_file.rs` | what outlasts a restart |
@@ -34,6 +36,7 @@ mod replica;
 mod replica_file;
 mod settings;
 mod source;
+mod spool;
 
 pub use admission::admission;
 pub use first_copy::{check_no_replica, prepare_directory};

@@ -22,6 +22,7 @@ use crate::polls::POLL_INTERVAL;
 use crate::replica_file::ReplicaFile;
 use crate::settings::ReplicaSettings;
 use crate::source::{CALL_TIMEOUT, Source, remove_draft};
+use crate::spool::Spool;
 
 /// For so long after an interruption, calls wait for the next member.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -81,7 +82,7 @@ impl EtcdReplica {
         let last_change = now.checked_sub(age_of_last_change(keyspace)).unwrap_or(now);
         let link = match &file.stopped {
             Some(reason) => Link::Stopped(reason.clone()),
-            None => Link::Interrupted { since: now, reason: "it is connecting".to_owned() },
+            None => Link::Interrupted { since: now, reason: "it is connecting, or catching up".to_owned() },
         };
         let replica = Arc::new(EtcdReplica {
             settings: settings.clone(),
@@ -94,11 +95,12 @@ impl EtcdReplica {
             comparing: tokio::sync::Mutex::default(),
         });
 
+        let spool = Spool::resume(&replica).await.map_err(|error| error.to_string())?;
         let own = Arc::clone(&replica);
         let has_copied = blocking(move || own.apply_snapshot()).await?;
         if replica.file.lock().stopped.is_none() {
             let mut link = replica.link.subscribe();
-            tokio::spawn(Arc::clone(&replica).follow(has_copied));
+            tokio::spawn(Arc::clone(&replica).follow(has_copied, spool));
             tokio::spawn(Arc::clone(&replica).compare_regularly());
             // Otherwise the first `status` after a sound start would find a problem.
             drop(timeout(FAILOVER_TIMEOUT, link.changed()).await);

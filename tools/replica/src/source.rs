@@ -34,7 +34,7 @@ const VERSION_MIN: [u64; 2] = [3, 5];
 /// etcd sends up to 1,000 revisions in one message. The store takes a revision of 192 MiB.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
 /// What a download leaves free, in bytes. etcd may be on the same volume.
-const VOLUME_RESERVE: u64 = 256 << 20;
+pub(crate) const VOLUME_RESERVE: u64 = 256 << 20;
 /// A download writes this many bytes at a time.
 const WRITE_BYTES: usize = 4 << 20;
 /// The lowest key, and as the end of a range no end.
@@ -252,8 +252,11 @@ async fn within<R>(limit: Duration, call: impl Future<Output = Result<R, Status>
 
 /// Deletes what a crash during a download has left.
 pub(crate) fn remove_draft(dir: &Path) -> Result<(), Error> {
-    let path = Entry::SourceSnapshotDraft.path(dir);
-    match RealFs.remove(&path) {
+    remove_if_present(&Entry::SourceSnapshotDraft.path(dir))
+}
+
+pub(crate) fn remove_if_present(path: &Path) -> Result<(), Error> {
+    match RealFs.remove(path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             Err(Error::io(format!("remove {}", path.display()), &error))
         }
