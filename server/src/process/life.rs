@@ -198,6 +198,7 @@ impl BoundServer {
         announce::opened(settings, wired.node.keyspace());
         let (sockets, early) = startup_server.admit_all();
         let serving = wired.serve(settings, state, sockets, tls, Some(early));
+        replica.iter().for_each(|replica| replica.begin_serving());
         listeners.iter().map(Listener::endpoint).for_each(announce::listening);
         announce::ready();
         announce::debug_build();

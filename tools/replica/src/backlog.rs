@@ -7,7 +7,9 @@
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::ops::RangeInclusive;
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use prost::Message;
@@ -27,12 +29,21 @@ const SINGLE_BACKLOG_MAX: i64 = 4 * RESPONSE_REVISIONS;
 /// The most watches of a round. etcd reads their backlog of Kubernetes' objects in about half a second.
 const WATCHES_MAX: i64 = 16;
 const ROUND_BACKLOG_MAX: i64 = WATCHES_MAX * RESPONSE_REVISIONS;
+/// After such a pause, the responses that wait in the buffers do not tell how far the watch is behind.
+const READER_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Beyond this many bytes, a round drops its newest responses.
 const ROUND_BYTES_MAX: usize = 256 << 20;
 
 /// The responses with all revisions from `from` on, in order. It ends only with an error.
 pub(crate) fn watch_all(source: &Source, from: Revision) -> BoxStream<'_, Result<WatchResponse, Interruption>> {
-    let watch = CatchingUp { source, next: from.0, ready: VecDeque::new(), single: None, watches_max: WATCHES_MAX };
+    let watch = CatchingUp {
+        source,
+        next: from.0,
+        ready: VecDeque::new(),
+        single: None,
+        watches_max: WATCHES_MAX,
+        last_read: Instant::now(),
+    };
     stream::try_unfold(watch, async |mut watch| Ok(Some((watch.next_response().await?, watch)))).boxed()
 }
 
@@ -45,10 +56,18 @@ struct CatchingUp<'a> {
     single: Option<WatchResponses>,
     /// Twice the responses that the last round could use, so that large values are not fetched in vain.
     watches_max: i64,
+    last_read: Instant,
 }
 
 impl CatchingUp<'_> {
     async fn next_response(&mut self) -> Result<WatchResponse, Interruption> {
+        // etcd stops a watch that nobody reads. Once its buffers are emptied, etcd would read the whole backlog.
+        let has_paused = self.single.is_some() && self.last_read.elapsed() > READER_PAUSE_MAX;
+        if has_paused && self.source.revision().await?.0 - self.next > SINGLE_BACKLOG_MAX {
+            self.single = None;
+        }
+        self.last_read = Instant::now();
+
         loop {
             if let Some(response) = self.ready.pop_front() {
                 return Ok(response);
@@ -132,8 +151,11 @@ fn of_living_watch(response: Option<WatchResponse>) -> Result<WatchResponse, Int
 }
 
 /// `None` for a response without events.
-pub(crate) fn revisions_of(response: &WatchResponse) -> Result<Option<RangeInclusive<i64>>, Status> {
+fn revisions_of(response: &WatchResponse) -> Result<Option<RangeInclusive<i64>>, Status> {
     let Some((first, last)) = response.events.first().zip(response.events.last()) else { return Ok(None) };
-    let [first, last] = [first, last].map(|event| Event::decode(event.clone()).map_err(status::unreadable));
-    Ok(Some(first?.kv.unwrap_or_default().mod_revision..=last?.kv.unwrap_or_default().mod_revision))
+    Ok(Some(revision_of(first)?..=revision_of(last)?))
+}
+
+pub(crate) fn revision_of(event: &Bytes) -> Result<i64, Status> {
+    Ok(Event::decode(event.clone()).map_err(status::unreadable)?.kv.unwrap_or_default().mod_revision)
 }

@@ -40,7 +40,7 @@ pub(crate) struct Feed<'a> {
 
 impl<'a> Feed<'a> {
     /// Applies the revisions of the spool that the replica lacks.
-    pub(crate) async fn drain(replica: &'a EtcdReplica, source: &'a Source, spool: Spool) -> Result<(), Interruption> {
+    pub(crate) async fn drain(replica: &'a EtcdReplica, source: &'a Source, spool: &Spool) -> Result<(), Interruption> {
         let mut feed =
             Feed { replica, source, responses: spool.responses(), arrived: VecDeque::new(), arrived_bytes: 0 };
         while let Some(response) = feed.responses.try_next().await? {
@@ -49,11 +49,11 @@ impl<'a> Feed<'a> {
                 feed.next_revision();
             }
             while feed.has_batch() {
-                feed.apply_batch(Origin::Spool).await?;
+                feed.apply_batch().await?;
             }
         }
         while !feed.arrived.is_empty() {
-            feed.apply_batch(Origin::Spool).await?;
+            feed.apply_batch().await?;
         }
         Ok(())
     }
@@ -77,8 +77,7 @@ impl<'a> Feed<'a> {
         let responses = backlog::watch_all(source, if own.is_empty() { last.next() } else { last });
         let mut feed = Feed { replica, source, responses, arrived: VecDeque::new(), arrived_bytes: 0 };
         if own.is_empty() {
-            let earlier_lead = replica.file.lock().revision_lead;
-            source.check_same_life(earlier_lead).await?;
+            replica.check_same_life(source).await?;
             return Ok(feed);
         }
 
@@ -89,7 +88,7 @@ impl<'a> Feed<'a> {
             return Err(gap(last, revision));
         }
         if !changes.into_iter().eq(own.iter().map(|change| SourceChange::from(change.as_ref()))) {
-            return Err(Interruption::diverged(format!("it has other changes at revision {last}")));
+            return Err(Interruption::other_changes(last));
         }
         Ok(feed)
     }
@@ -102,7 +101,7 @@ impl<'a> Feed<'a> {
             // What has arrived before a failure of the watch is still applied: etcd may be about to compact it.
             let gathered = self.gather();
             while !self.arrived.is_empty() {
-                self.apply_batch(Origin::Watch).await?;
+                self.apply_batch().await?;
             }
             if gathered? == Gathered::All {
                 sleep_until(next_batch).await;
@@ -154,7 +153,7 @@ impl<'a> Feed<'a> {
         Some((revision, changes))
     }
 
-    async fn apply_batch(&mut self, origin: Origin) -> Result<(), Interruption> {
+    async fn apply_batch(&mut self) -> Result<(), Interruption> {
         let bytes_before = self.arrived_bytes;
         let mut batch = Vec::new();
         while batch.len() < BATCH_REVISIONS && bytes_before - self.arrived_bytes < BATCH_BYTES {
@@ -171,9 +170,12 @@ impl<'a> Feed<'a> {
         self.replica.copy_leases(self.source, leases?).await?;
 
         let keyspace = &self.replica.keyspace;
-        let is_late = origin == Origin::Spool || self.replica.unconfirmed_for() > DATING_ERROR_MAX;
-        let record = if is_late { SourceRecord::Late } else { SourceRecord::Revision };
-        let queue = |(revision, changes)| (revision, keyspace.server().replicate(record(revision, changes)));
+        let is_behind = self.replica.unconfirmed_for() > DATING_ERROR_MAX;
+        let queue = |(revision, changes)| {
+            let was_missed = self.replica.missed_upto.get().is_none_or(|upto| revision <= upto.0);
+            let record = if is_behind || was_missed { SourceRecord::Late } else { SourceRecord::Revision };
+            (revision, keyspace.server().replicate(record(revision, changes)))
+        };
         let mut failure = None;
         // After a refusal the store refuses the rest as a gap. All are awaited, so that none is left in its queue.
         for (revision, outcome) in Vec::from_iter(batch.into_iter().map(queue)) {
@@ -194,12 +196,6 @@ impl<'a> Feed<'a> {
             ))),
         }
     }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Origin {
-    Watch,
-    Spool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -80,8 +80,9 @@ async fn copy(
     let revision_lead = source.revision_lead().await?;
 
     RealFs.create_dir(dir).map_err(|error| Error::io(format!("create {}", dir.display()), &error))?;
-    remove_draft(dir)?;
-    let (Download { snapshot, path }, spool) = downloads.download_with_spool(&source, dir).await?;
+    let store_dir = locate(&RealFs, dir);
+    remove_draft(&store_dir)?;
+    let (Download { snapshot, path }, spool) = downloads.download_with_spool(&source, &store_dir).await?;
     // The snapshot stays open, and takes no space once the process ends.
     drop(path);
 

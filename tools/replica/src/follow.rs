@@ -85,24 +85,25 @@ impl EtcdReplica {
         spool: &mut Option<Spool>,
     ) -> Result<(), Interruption> {
         let source = self.connect(url).await?;
-        if spool.is_some() {
-            self.copy_users(&source, downloads, None).await?;
-        }
-        // etcd may have compacted these revisions, so they precede the checks of the watch.
-        if let Some(spool) = spool.take() {
-            let before = self.keyspace.revision();
-            Feed::drain(self, &source, spool).await?;
-            let revisions = self.keyspace.revision().0 - before.0;
-            info!(revisions, "applied the changes that etcd has made during the copy");
+        // etcd may have compacted the revisions of the spool, so they precede the checks of the watch.
+        if let Some(kept) = spool {
+            match self.apply_spool(&source, downloads, kept).await {
+                Err(again @ (Interruption::Passing(_) | Interruption::Denied(_))) => return Err(again),
+                Err(reason) => warn!(%reason, "gives up the changes that it has kept during the copy"),
+                Ok(()) => {}
+            }
+            *spool = None;
         }
 
         let Err(interruption) = self.follow_watch(&source, downloads).await;
         if !matches!(interruption, Interruption::NeedsSnapshot(_)) {
             return Err(interruption);
         }
-        // A copy ignores the quota, and a full replica would soon need the next. Only a hole brings a compaction.
-        let is_full = self.keyspace.status().alarms.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace);
-        if is_full && interruption == Interruption::FAR_BEHIND {
+        // A copy ignores the quota, so a full replica would need one after another.
+        if interruption == Interruption::FAR_BEHIND && self.is_full() {
+            self.check_same_life(&source).await?;
+            self.copy_users(&source, downloads, None).await?;
+            self.repeat_compaction(&source).await?;
             return Err(Error::NoSpace.into());
         }
         let line = interruption.at(url);
@@ -111,6 +112,35 @@ impl EtcdReplica {
         self.fetch_snapshot(&source, downloads).await?;
         self.link.send_replace(Link::HasSnapshot);
         Ok(())
+    }
+
+    async fn apply_spool(
+        &self,
+        source: &Source,
+        downloads: &mut DownloadTurns,
+        spool: &Spool,
+    ) -> Result<(), Interruption> {
+        self.check_same_life(source).await?;
+        let users = self.copy_users(source, downloads, None).await?;
+        let before = self.keyspace.revision();
+        tokio::select! {
+            drained = Feed::drain(self, source, spool) => drained?,
+            Err(interruption) = self.follow_users(source, downloads, users) => return Err(interruption),
+        }
+
+        let revisions = self.keyspace.revision().0 - before.0;
+        info!(revisions, "applied the changes that etcd has made during the copy");
+        Ok(())
+    }
+
+    /// Fails if the source was restored since the replica last followed or copied it.
+    pub(crate) async fn check_same_life(&self, source: &Source) -> Result<(), Interruption> {
+        let earlier_lead = self.file.lock().revision_lead;
+        source.check_same_life(earlier_lead).await
+    }
+
+    fn is_full(&self) -> bool {
+        self.keyspace.status().alarms.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace)
     }
 
     async fn connect(&self, url: &str) -> Result<Arc<Source>, Interruption> {
@@ -122,12 +152,10 @@ impl EtcdReplica {
         Ok(Arc::new(source))
     }
 
-    /// The first member that answers, unless the source was restored since the replica last followed or copied it.
-    pub(crate) async fn connect_to_same_life(&self) -> Result<Arc<Source>, Interruption> {
-        let earlier_lead = self.file.lock().revision_lead;
+    pub(crate) async fn connect_to_any(&self) -> Result<Arc<Source>, Interruption> {
         for url in &self.settings.urls {
             if let Ok(source) = self.connect(url).await {
-                return source.check_same_life(earlier_lead).await.map(|()| source);
+                return Ok(source);
             }
         }
         Err(Interruption::Passing("no member answers".to_owned()))
@@ -151,8 +179,8 @@ impl EtcdReplica {
         let feed = Feed::resume(self, source, compacted.unwrap_or(Revision(0))).await?;
         // No change arrives before the users that guard it. A full replica needs the compaction before the feed fails.
         let users = self.copy_users(source, downloads, None).await?;
-        if let Some(compacted) = compacted {
-            self.compact(compacted).await?;
+        if self.is_full() {
+            self.repeat_compaction(source).await?;
         }
         let revision_lead = source.revision_lead().await?;
         let replica = Arc::clone(self);
@@ -163,6 +191,7 @@ impl EtcdReplica {
         };
         blocking(move || replica.change_file(remember)).await?;
 
+        self.missed_upto.get_or_init(|| of_source);
         info!(from = source.url, %revision, "following etcd");
         self.link.send_replace(Link::Following(Arc::clone(source)));
         tokio::select! {

@@ -41,8 +41,7 @@ impl EtcdReplica {
         source: &Arc<Source>,
         downloads: &mut DownloadTurns,
     ) -> Result<(), Interruption> {
-        let earlier_lead = self.file.lock().revision_lead;
-        source.check_same_life(earlier_lead).await?;
+        self.check_same_life(source).await?;
         if source.auth_status().await?.enabled {
             self.require_logins().await;
         }
@@ -122,7 +121,9 @@ impl EtcdReplica {
         };
         snapshot.each_change(|change| if change.at.main > own { copier.add(&change) } else { Ok(()) })?;
         copier.finish(snapshot.info().revision)?;
-        block_on(self.compact(last))?;
+        if self.file.lock().holes.last().is_some_and(|(_, end)| *end == last.0) {
+            block_on(self.compact(last))?;
+        }
 
         let revision = keyspace.revision();
         if own < last {

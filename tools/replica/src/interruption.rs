@@ -11,7 +11,7 @@ pub(crate) enum Interruption {
     /// The same or another member may do later.
     #[error("{0}")]
     Passing(String),
-    /// The next watch is likely to fail at the same revision, after etcd has read all that follows it.
+    /// The next attempt is likely to fail in the same way, after etcd has read all that the replica lacks.
     #[error("{0}")]
     Stuck(String),
     /// The source has authentication, and the replica no login that it accepts.
@@ -68,6 +68,10 @@ impl Interruption {
     /// The source's history is no longer the replica's.
     pub(crate) fn diverged(sign: impl std::fmt::Display) -> Interruption {
         Interruption::Final(format!("{sign}, so etcd was restored or replaced, or one of the two is corrupt"))
+    }
+
+    pub(crate) fn other_changes(at: storage::Revision) -> Interruption {
+        Interruption::diverged(format!("it has other changes at revision {at}"))
     }
 
     /// The line with the member's URL.

@@ -56,16 +56,25 @@ impl EtcdReplica {
     }
 
     pub(crate) async fn follow_compactions(&self, source: &Source) -> Result<Infallible, Interruption> {
+        // The backup holds its changes once the server serves. An earlier compaction could give it a hole.
+        self.serving.wait().await;
         loop {
-            if let Some(compacted) = source.compacted_above(self.keyspace.status().compacted).await? {
-                self.keyspace.server().reach(compacted).await;
-                self.compact(compacted).await?;
-            }
             sleep(POLL_INTERVAL).await;
+            self.repeat_compaction(source).await?;
         }
     }
 
-    /// Repeats a compaction of the source. Each keeps history: whoever compacts etcd does not speak to the replica.
+    /// Repeats the source's last compaction, if the replica has reached its revision.
+    pub(crate) async fn repeat_compaction(&self, source: &Source) -> Result<(), Interruption> {
+        if let Some(compacted) = source.compacted_above(self.keyspace.status().compacted).await?
+            && compacted <= self.keyspace.revision()
+        {
+            self.compact(compacted).await?;
+        }
+        Ok(())
+    }
+
+    /// Compacts as the source has. That keeps history: whoever compacts etcd does not speak to the replica.
     pub(crate) async fn compact(&self, upto: Revision) -> Result<(), Error> {
         let keyspace = self.keyspace.clone();
         let prelude = blocking(move || keyspace.server().prepare_compaction(upto, &ToTheEnd)).await?;

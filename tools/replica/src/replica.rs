@@ -1,7 +1,7 @@
 //! A running replica: what its tasks share, and its answers to the services.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -10,8 +10,8 @@ use rpc_wire::pb::etcdserverpb::{LeaseLeasesResponse, LeaseTimeToLiveResponse};
 use rpc_wire::pb::sternpost::v1 as pb;
 use rpc_wire::pb::sternpost::v1::replica::{Hashes, State};
 use rpc_wire::status;
-use storage::{Error, Keyspace, LARGE_COMMAND_BYTES_MAX, LeaseId};
-use tokio::sync::watch;
+use storage::{Error, Keyspace, LARGE_COMMAND_BYTES_MAX, LeaseId, Revision};
+use tokio::sync::{SetOnce, watch};
 use tokio::time::{timeout, timeout_at};
 use tonic::Status;
 
@@ -37,6 +37,9 @@ pub struct EtcdReplica {
     pub(crate) file: Mutex<ReplicaFile>,
     pub(crate) link: watch::Sender<Link>,
     pub(crate) lag: Mutex<Lag>,
+    /// The source's revision when this start first followed it. The times of the revisions up to there are unknown.
+    pub(crate) missed_upto: OnceLock<Revision>,
+    pub(crate) serving: SetOnce<()>,
     pub(crate) comparison: Mutex<Option<Comparison>>,
     /// Held during a comparison, so that the source computes one hash at a time.
     pub(crate) comparing: tokio::sync::Mutex<()>,
@@ -91,6 +94,8 @@ impl EtcdReplica {
             file: Mutex::new(file),
             link: watch::Sender::new(link),
             lag: Mutex::new(Lag { asked: last_change, took: Duration::ZERO }),
+            missed_upto: OnceLock::new(),
+            serving: SetOnce::new(),
             comparison: Mutex::default(),
             comparing: tokio::sync::Mutex::default(),
         });
@@ -106,6 +111,11 @@ impl EtcdReplica {
             drop(timeout(FAILOVER_TIMEOUT, link.changed()).await);
         }
         Ok(replica)
+    }
+
+    /// Tells the replica that the server's start has ended.
+    pub fn begin_serving(&self) {
+        self.serving.set(()).expect("a replica does not grow, so its process has one start");
     }
 
     /// Resolves when the replica has fetched a snapshot, which only a start can apply.

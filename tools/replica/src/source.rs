@@ -207,7 +207,7 @@ impl Source {
         }
 
         let [needed, free] = [needed, volume.free].map(text::size::text);
-        Err(Interruption::Passing(format!("a snapshot needs {needed} in {}, and {free} are free", dir.display())))
+        Err(Interruption::Stuck(format!("a snapshot needs {needed} in {}, and {free} are free", dir.display())))
     }
 
     /// Fetches a snapshot into the data directory, and checks its hash.

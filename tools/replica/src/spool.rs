@@ -5,6 +5,7 @@
 //!
 //! The file is never synced, and etcd has all that it has. Each frame is a length, a CRC-32 and a `WatchResponse`.
 
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,11 +23,13 @@ use storage::fs::{File, FileSystem, OpenMode, RealFs};
 use storage::{Error, Revision};
 use tempfile::TempPath;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 use tracing::info;
 
-use crate::backlog::{revisions_of, watch_all};
+use crate::backlog::{revision_of, watch_all};
 use crate::blocking;
 use crate::interruption::Interruption;
+use crate::polls::POLL_INTERVAL;
 use crate::replica::EtcdReplica;
 use crate::source::{Source, VOLUME_RESERVE, remove_if_present};
 
@@ -47,6 +50,13 @@ struct Frames {
     end: AtomicU64,
 }
 
+/// Where the next watch begins.
+struct Tail {
+    from: Revision,
+    /// The events of that revision that the file has. The source must have the same, or it has another history.
+    known: VecDeque<Bytes>,
+}
+
 /// The spool of a copy that is under way. Dropping it deletes the file, which may have Secrets.
 pub(crate) struct NewSpool {
     _spool: Spool,
@@ -56,14 +66,14 @@ pub(crate) struct NewSpool {
 impl NewSpool {
     /// Begins behind the source's current revision.
     pub(crate) async fn begin(source: &Arc<Source>, dir: &Path) -> Result<NewSpool, Interruption> {
-        let from = source.revision().await?.next();
+        let tail = Tail { from: source.revision().await?.next(), known: VecDeque::new() };
         let path = Entry::SourceSpool.path(dir);
         remove_if_present(&path)?;
         let file = RealFs.open(&path, OpenMode::CreateNew).map_err(|error| failure(dir, &error))?;
         let path = TempPath::try_from_path(&path).map_err(|error| failure(dir, &error))?;
 
         let frames = Frames { dir: dir.to_owned(), file, end: AtomicU64::new(0) };
-        Ok(NewSpool { _spool: Spool::fill(frames, from, std::future::ready(Ok(Arc::clone(source)))), path })
+        Ok(NewSpool { _spool: Spool::fill(frames, tail, std::future::ready(Ok(Arc::clone(source)))), path })
     }
 
     /// Ends the watch, and leaves the file for `Spool::resume`.
@@ -76,22 +86,22 @@ impl Spool {
     /// Takes over the file that a copy has left, and removes its name. `None` if there is none, or it has no revision.
     pub(crate) async fn resume(replica: &Arc<EtcdReplica>) -> Result<Option<Spool>, Error> {
         let dir = replica.dir.clone();
-        let Some((frames, last)) = blocking(move || Frames::take(&dir)).await? else { return Ok(None) };
+        let Some((frames, tail)) = blocking(move || Frames::take(&dir)).await? else { return Ok(None) };
 
         let replica = Arc::clone(replica);
-        Ok(Some(Spool::fill(frames, last.next(), async move { replica.connect_to_same_life().await })))
+        Ok(Some(Spool::fill(frames, tail, async move { replica.connect_to_any().await })))
     }
 
     fn fill(
         frames: Frames,
-        from: Revision,
+        tail: Tail,
         source: impl Future<Output = Result<Arc<Source>, Interruption>> + Send + 'static,
     ) -> Spool {
         let frames = Arc::new(frames);
         let own = Arc::clone(&frames);
         let mut filling = JoinSet::new();
         filling.spawn(async move {
-            let Err(reason) = async { own.append_watch(&*source.await?, from).await }.await;
+            let Err(reason) = async { own.append_watches(&*source.await?, tail).await }.await;
             info!(%reason, "no longer keeps etcd's changes during the copy, and catches up on them afterwards");
         });
         Spool { frames, _filling: filling }
@@ -109,8 +119,8 @@ impl Spool {
 }
 
 impl Frames {
-    /// The frames up to the first that is not whole, and their last revision.
-    fn take(dir: &Path) -> Result<Option<(Frames, Revision)>, Error> {
+    /// The frames up to the first that is not whole.
+    fn take(dir: &Path) -> Result<Option<(Frames, Tail)>, Error> {
         let path = Entry::SourceSpool.path(dir);
         let file = match RealFs.open(&path, OpenMode::ReadWrite) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -121,27 +131,46 @@ impl Frames {
         let len = file.len().map_err(|error| failure(dir, &error))?;
         let frames = Frames { dir: dir.to_owned(), file, end: AtomicU64::new(len) };
         let mut whole = 0;
-        let mut last = None;
+        let mut tail = None;
         while let Ok(Some((response, end))) = frames.read(whole)
-            && let Ok(Some(revisions)) = revisions_of(&response)
+            && let Some(after) = Tail::of(&response)
         {
             whole = end;
-            last = Some(Revision(*revisions.end()));
+            tail = Some(after);
         }
         frames.end.store(whole, Ordering::Release);
-        Ok(last.map(|last| (frames, last)))
+        Ok(tail.map(|tail| (frames, tail)))
     }
 
-    async fn append_watch(self: &Arc<Self>, source: &Source, from: Revision) -> Result<Infallible, Interruption> {
-        let mut arrivals = pin!(watch_all(source, from).ready_chunks(WRITE_RESPONSES));
+    /// A member that is busy with the snapshot may be late with an answer, or lose its leader for a moment.
+    async fn append_watches(self: &Arc<Self>, source: &Source, mut tail: Tail) -> Result<Infallible, Interruption> {
         loop {
-            let mut events = Vec::new();
-            for response in arrivals.next().await.ok_or_else(Interruption::watch_ended)? {
-                events.extend(response?.events);
+            match self.append_watch(source, &mut tail).await {
+                Err(Interruption::Passing(_)) => sleep(POLL_INTERVAL).await,
+                ended => return ended,
             }
-            if !events.is_empty() {
+        }
+    }
+
+    async fn append_watch(self: &Arc<Self>, source: &Source, tail: &mut Tail) -> Result<Infallible, Interruption> {
+        let mut known = tail.known.clone();
+        let mut arrivals = pin!(watch_all(source, tail.from).ready_chunks(WRITE_RESPONSES));
+        loop {
+            let mut frame = WatchResponse::default();
+            for response in arrivals.next().await.ok_or_else(Interruption::watch_ended)? {
+                for event in response?.events {
+                    match known.pop_front() {
+                        None => frame.events.push(event),
+                        Some(own) if own == event => {}
+                        Some(_) => return Err(Interruption::other_changes(tail.from)),
+                    }
+                }
+            }
+
+            if let Some(after) = Tail::of(&frame) {
                 let frames = Arc::clone(self);
-                blocking(move || frames.append(&WatchResponse { events, ..Default::default() })).await?;
+                blocking(move || frames.append(&frame)).await?;
+                *tail = after;
             }
         }
     }
@@ -189,6 +218,15 @@ impl Frames {
     }
 }
 
+impl Tail {
+    /// The last revision of a frame; `None` if it has none.
+    fn of(frame: &WatchResponse) -> Option<Tail> {
+        let last = revision_of(frame.events.last()?).ok()?;
+        let first = frame.events.partition_point(|event| revision_of(event).is_ok_and(|revision| revision < last));
+        Some(Tail { from: Revision(last), known: frame.events.iter().skip(first).cloned().collect() })
+    }
+}
+
 fn failure(dir: &Path, error: &io::Error) -> Error {
     Error::io(format!("use {}", Entry::SourceSpool.path(dir).display()), error)
 }
@@ -214,7 +252,7 @@ mod tests {
             std::fs::write(&path, bytes).unwrap();
             let taken = Frames::take(dir.path()).unwrap();
             assert!(!path.exists());
-            taken.map_or(0, |(_, last)| last.0 as usize)
+            taken.map_or(0, |(_, tail)| usize::try_from(tail.from.0).unwrap())
         };
 
         assert_eq!(last_of(&whole), 3);
