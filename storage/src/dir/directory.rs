@@ -440,7 +440,9 @@ fn admit_locked(fs: &dyn FileSystem, path: &Path, unfinished: u32) -> Result<Opt
     let reason = match known {
         Some(_) => None,
         None if unfinished == FILLING => obstacle(fs, path, &names).or_else(|| {
-            let is_empty = names.iter().all(|name| is_lock_or_guard(fs, path, name));
+            // A replica begins its spool before its first copy.
+            let is_empty =
+                names.iter().all(|name| is_lock_or_guard(fs, path, name) || name == Entry::SourceSpool.name());
             (!is_empty).then(|| "it holds other files; choose a missing or empty directory".to_owned())
         }),
         None => obstacle(fs, path, &names),
