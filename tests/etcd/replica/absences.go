@@ -13,7 +13,7 @@ import (
 )
 
 // A watch catches up on the first number of revisions, and a snapshot on the second.
-const shortAbsence, longAbsence = 6_500, 16_500
+const shortAbsence, longAbsence = 6_500, 32_500
 
 // writeMany makes at least so many revisions, with deletions among them.
 func (t *trial) writeMany(revisions int64) {

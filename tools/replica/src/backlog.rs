@@ -26,8 +26,8 @@ use crate::source::{Source, WatchResponses};
 const RESPONSE_REVISIONS: i64 = 1000;
 /// A single watch may be so many revisions behind.
 const SINGLE_BACKLOG_MAX: i64 = 4 * RESPONSE_REVISIONS;
-/// The most watches of a round. etcd reads their backlog of Kubernetes' objects in about half a second.
-const WATCHES_MAX: i64 = 16;
+/// The most watches of a round. etcd reads their backlog of Kubernetes' objects in under two seconds.
+const WATCHES_MAX: i64 = 32;
 const ROUND_BACKLOG_MAX: i64 = WATCHES_MAX * RESPONSE_REVISIONS;
 /// After such a pause, the responses that wait in the buffers do not tell how far the watch is behind.
 const READER_PAUSE_MAX: Duration = Duration::from_secs(2);

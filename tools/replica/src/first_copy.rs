@@ -10,7 +10,7 @@ use storage::{Environment, Error, Options};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use crate::blocking;
+use crate::at_low_priority;
 use crate::downloads::DownloadTurns;
 use crate::interruption::Interruption;
 use crate::replica_file::ReplicaFile;
@@ -90,8 +90,10 @@ async fn copy(
     file.bump_row = snapshot.bump_row().map(|revision| revision.0);
     let found = *snapshot.info();
     let dir = dir.to_owned();
-    blocking(move || snapshot.restore_as_replica(&dir, file.encode().as_bytes(), &options, &Environment::system()))
-        .await?;
+    at_low_priority(move || {
+        snapshot.restore_as_replica(&dir, file.encode().as_bytes(), &options, &Environment::system())
+    })
+    .await?;
     spool.leave_for_start();
     info!(from = source.url, revision = %found.revision, keys = found.keys, "made the first copy of etcd");
     Ok(())

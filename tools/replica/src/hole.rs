@@ -18,7 +18,7 @@ use storage::{
 };
 use tracing::{info, warn};
 
-use crate::blocking;
+use crate::at_low_priority;
 use crate::downloads::DownloadTurns;
 use crate::feed::bytes_of;
 use crate::interruption::Interruption;
@@ -48,7 +48,7 @@ impl EtcdReplica {
         let (Download { snapshot, path }, spool) = downloads.download_with_spool(source, &self.dir).await?;
 
         let replica = Arc::clone(self);
-        blocking(move || {
+        at_low_priority(move || {
             let view = replica.keyspace.history();
             let deleted = deleted_keys(&snapshot, &view)?;
             // Without a hole, the snapshot has every deletion.

@@ -52,3 +52,16 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
         Err(_) => std::future::pending().await,
     }
 }
+
+/// Runs minutes of work at the lowest priority, which its threads inherit. A busy etcd may need the same cores.
+async fn at_low_priority<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let lowered = || {
+        // Elsewhere the call would lower the whole process. If it fails, the work only runs sooner.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::process::setpriority_process(None, 19);
+        work()
+    };
+    // No thread can raise its priority again, so this one is not from the pool.
+    let joined = blocking(|| std::thread::spawn(lowered).join()).await;
+    joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}

@@ -21,9 +21,9 @@ use tonic::Status;
 use tools_undo::ApiClient;
 use tracing::info;
 
-use crate::blocking;
 use crate::interruption::Interruption;
 use crate::settings::ReplicaSettings;
+use crate::{at_low_priority, blocking};
 
 /// How long a member may take for a connection, and for a call that reads little.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -239,7 +239,7 @@ impl Source {
             }
         }
 
-        let snapshot = blocking(move || SnapshotFile::of_file(file)).await?;
+        let snapshot = at_low_priority(move || SnapshotFile::of_file(file)).await?;
         Ok(Download { snapshot, path: draft })
     }
 }
