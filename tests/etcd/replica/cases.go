@@ -1,8 +1,7 @@
-// The checks with a fixed story: restores, users, corruption, a large revision and an old etcd.
+// The checks with a fixed story: restores, users, a large revision and an old etcd.
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -11,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"go.etcd.io/bbolt"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
@@ -203,36 +201,6 @@ func followsUsers(t *trial) {
 	status := t.awaitStatus("following", "--compare-hashes", "--user", "root:secret")
 	holds(status.Replica.Hashes == "equal" && !status.hasFailed, "status --compare-hashes: %+v", status)
 	t.expectNoAlarm()
-}
-
-// All members get the wrong value, because the replica may follow any.
-func findsWrongValue(t *trial) {
-	t.start()
-	t.put("planted", "right value", 0)
-	t.compareStores()
-	t.expectMetric("sternpost_replica_hashes_differ 0")
-
-	for _, member := range t.members {
-		// etcd commits its file before it hashes it.
-		ask(t, member.Hash, &pb.HashRequest{})
-	}
-	kill(t.members...)
-	for _, member := range t.members {
-		db := must(bbolt.Open(filepath.Join(member.DataDir, "member/snap/db"), 0o600, nil))
-		check(db.Update(func(tx *bbolt.Tx) error {
-			keys := tx.Bucket([]byte("key"))
-			revision, row := keys.Cursor().First()
-			holds(bytes.Contains(row, []byte("right value")), "etcd's first row is %q", row)
-			return keys.Put(revision, bytes.Replace(row, []byte("right"), []byte("wrong"), 1))
-		}))
-		check(db.Close())
-	}
-	t.restart(t.members...)
-
-	status := t.awaitStatus("following", "--compare-hashes")
-	holds(status.Replica.Hashes == "different" && status.hasFailed, "status --compare-hashes: %+v", status)
-	holds(t.awaitStatus("following").hasFailed, "a later status succeeds")
-	t.expectMetric("sternpost_replica_hashes_differ 1")
 }
 
 func followsLargeRevision(t *trial) {

@@ -206,7 +206,7 @@ func (t *trial) compareStores() int64 {
 
 // expectNoAlarm reads the log, which also has the alarms that have passed.
 func (t *trial) expectNoAlarm() {
-	alarm := regexp.MustCompile(`.*(stops following|replica differ|it is cluster).*`).FindString(t.replicaLog())
+	alarm := regexp.MustCompile(`.*(stops following|replica differ|are unequal|it is cluster).*`).FindString(t.replicaLog())
 	holds(alarm == "", "a false alarm: %s", alarm)
 }
 

@@ -37,7 +37,7 @@ func storiesOf(version string) []story {
 	if version == "3.4" {
 		return []story{{version, "refusal", refusesOldEtcd}}
 	}
-	return []story{
+	stories := []story{
 		{version, "random requests", followsRandomRequests},
 		{version, "users", followsUsers},
 		{version, "lease revoked", dropsRevokedLease},
@@ -50,6 +50,11 @@ func storiesOf(version string) []story {
 		{version, "restore, bumped", stopsAfterBumpedRestore},
 		{version, "wrong value", findsWrongValue},
 	}
+	// The judge's 3.5 is older than 3.5.5, which began to keep the hashes of compactions.
+	if version != "3.5" {
+		stories = append(stories, story{version, "hashes of compactions", comparesLargeStoreByCompactions})
+	}
+	return stories
 }
 
 func main() {

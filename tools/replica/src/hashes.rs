@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rpc_services::hash_kv;
+use rpc_services::hash_kv::{self, Hashed};
 use rpc_wire::pb::sternpost::v1 as pb;
 use storage::{Error, Revision, ToTheEnd};
 use tokio::time::{sleep, timeout};
@@ -15,7 +15,10 @@ use crate::polls::STALL_TIMEOUT;
 use crate::replica::EtcdReplica;
 use crate::source::Source;
 
-const COMPARISON_INTERVAL: Duration = Duration::from_secs(3600);
+pub(crate) const COMPARISON_INTERVAL: Duration = Duration::from_secs(3600);
+/// A member applies no write while it hashes, which takes minutes for gigabytes that are not in its page cache. So a
+/// larger database is hashed only on request, and otherwise left to `compaction_hashes.rs`.
+const UNASKED_BYTES_MAX: u64 = 128 << 20;
 /// The pause while the replica does not follow.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// The first comparison waits so long, so that a replica which keeps restarting does not keep etcd hashing.
@@ -34,8 +37,7 @@ pub(crate) struct Comparison {
 }
 
 impl EtcdReplica {
-    /// Runs apart from the connection, and repeats no failed attempt early. etcd's member applies no write while it
-    /// hashes, so a long hash may itself end the connection.
+    /// Runs apart from the connection, and repeats no failed attempt early.
     pub(crate) async fn compare_regularly(self: Arc<Self>) {
         sleep(FIRST_DELAY).await;
         loop {
@@ -43,12 +45,21 @@ impl EtcdReplica {
                 sleep(RETRY_INTERVAL).await;
                 continue;
             };
-            if let Err(interruption) = self.compare(&source).await {
+            if let Err(interruption) = self.compare_if_small(&source).await {
                 warn!("cannot compare hashes with etcd: {}", interruption.at(&source.url));
             }
             drop(source);
             sleep(COMPARISON_INTERVAL).await;
         }
+    }
+
+    async fn compare_if_small(&self, source: &Source) -> Result<(), Interruption> {
+        let bytes = source.bytes_in_use().await?;
+        if bytes <= UNASKED_BYTES_MAX {
+            return self.compare(source).await;
+        }
+        info!(bytes, "a hash would pause etcd's writes, so only the hashes of its compactions are compared");
+        Ok(())
     }
 
     /// Records the result. A difference counts once it was found twice.
@@ -58,13 +69,7 @@ impl EtcdReplica {
         for _ in 0..ATTEMPTS_MAX {
             match self.compare_once(source).await? {
                 Some((revision, is_equal)) if is_equal || has_differed => {
-                    if is_equal {
-                        info!(with = source.url, %revision, "the hashes of etcd and the replica are equal");
-                    } else {
-                        error!(with = source.url, %revision, "the hashes of etcd and the replica differ");
-                    }
-                    let moment = pb::Moment { revision: revision.0, time_ms: self.keyspace.server().wall_ms() };
-                    *self.comparison.lock() = Some(Comparison { is_equal, at: Instant::now(), moment });
+                    self.record_comparison(source, revision, is_equal);
                     return Ok(());
                 }
                 Some(_) => has_differed = true,
@@ -73,6 +78,16 @@ impl EtcdReplica {
             sleep(ATTEMPT_PAUSE).await;
         }
         Err(Interruption::Passing("a compaction has overtaken each hash".to_owned()))
+    }
+
+    pub(crate) fn record_comparison(&self, source: &Source, revision: Revision, is_equal: bool) {
+        if is_equal {
+            info!(with = source.url, %revision, "the hashes of etcd and the replica are equal");
+        } else {
+            error!(with = source.url, %revision, "the hashes of etcd and the replica differ");
+        }
+        let moment = pb::Moment { revision: revision.0, time_ms: self.keyspace.server().wall_ms() };
+        *self.comparison.lock() = Some(Comparison { is_equal, at: Instant::now(), moment });
     }
 
     /// The revision of the hashes, and whether they are equal. `None` if they have different compacted revisions.
@@ -90,12 +105,17 @@ impl EtcdReplica {
         if compacted > self.keyspace.status().compacted {
             self.compact(compacted).await?;
         }
+        let own = self.own_hash(revision).await?;
+        Ok(own.filter(|own| own.compacted == compacted).map(|own| (revision, own.hash == theirs.hash)))
+    }
+
+    /// `None` if a compaction has overtaken it.
+    pub(crate) async fn own_hash(&self, revision: Revision) -> Result<Option<Hashed>, Error> {
         let keyspace = self.keyspace.clone();
         let bump_row = self.file.lock().bump_row.map(Revision);
-        let own = match blocking(move || hash_kv::hash_as_etcd(&keyspace, revision.0, bump_row, &ToTheEnd)).await {
-            Err(Error::Compacted { .. }) => None,
-            own => own?,
-        };
-        Ok(own.filter(|own| own.compacted == compacted).map(|own| (revision, own.hash == theirs.hash)))
+        match blocking(move || hash_kv::hash_as_etcd(&keyspace, revision.0, bump_row, &ToTheEnd)).await {
+            Err(Error::Compacted { .. }) => Ok(None),
+            own => own,
+        }
     }
 }

@@ -12,7 +12,7 @@
 //! | `backlog.rs` | catches up on a short absence |
 //! | `spool.rs` | keeps the watch during a copy |
 //! | `polls.rs` | copies what no watch tells: compactions, leases, users and roles |
-//! | `hashes.rs` | compares `HashKV` |
+//! | `hashes.rs`, `compaction_hashes.rs` | compare `HashKV`: a new one, and that of a compaction |
 //! | `hole.rs` | applies a new snapshot, after a long absence |
 //! | `downloads.rs` | spaces the downloads of snapshots |
 //! | `admission.rs` | refuses the calls that a replica must not serve |
@@ -24,6 +24,7 @@
 
 mod admission;
 mod backlog;
+mod compaction_hashes;
 mod downloads;
 mod feed;
 mod first_copy;

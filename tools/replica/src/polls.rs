@@ -69,6 +69,7 @@ impl EtcdReplica {
         if let Some(compacted) = source.compacted_above(self.keyspace.status().compacted).await?
             && compacted <= self.keyspace.revision()
         {
+            self.compare_at_compaction(source, compacted).await?;
             self.compact(compacted).await?;
         }
         Ok(())

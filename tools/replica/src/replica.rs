@@ -16,6 +16,7 @@ use tokio::time::{timeout, timeout_at};
 use tonic::Status;
 
 use crate::blocking;
+use crate::compaction_hashes::CompactionHashes;
 use crate::first_copy::NO_REPLICA;
 use crate::hashes::Comparison;
 use crate::polls::POLL_INTERVAL;
@@ -41,6 +42,7 @@ pub struct EtcdReplica {
     pub(crate) missed_upto: OnceLock<Revision>,
     pub(crate) serving: SetOnce<()>,
     pub(crate) comparison: Mutex<Option<Comparison>>,
+    pub(crate) compaction_hashes: Mutex<CompactionHashes>,
     /// Held during a comparison, so that the source computes one hash at a time.
     pub(crate) comparing: tokio::sync::Mutex<()>,
 }
@@ -97,6 +99,7 @@ impl EtcdReplica {
             missed_upto: OnceLock::new(),
             serving: SetOnce::new(),
             comparison: Mutex::default(),
+            compaction_hashes: Mutex::default(),
             comparing: tokio::sync::Mutex::default(),
         });
 

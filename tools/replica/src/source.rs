@@ -196,6 +196,15 @@ impl Source {
         within(LONG_TIMEOUT, self.client.call("/etcdserverpb.Maintenance/HashKV", pb::HashKvRequest::default())).await
     }
 
+    /// The hash that the member has kept from its compaction at this revision. A later compaction must have followed.
+    pub(crate) async fn hash_of_compaction(&self, revision: Revision) -> Result<pb::HashKvResponse, Status> {
+        self.call("/etcdserverpb.Maintenance/HashKV", pb::HashKvRequest { revision: revision.0 }).await
+    }
+
+    pub(crate) async fn bytes_in_use(&self) -> Result<u64, Status> {
+        Ok(self.status().await?.db_size_in_use.unsigned_abs())
+    }
+
     /// Fails unless the volume has space for a snapshot, and for what the replica takes from it.
     pub(crate) async fn check_space(&self, dir: &Path, purpose: Purpose) -> Result<(), Interruption> {
         let status = self.status().await?;

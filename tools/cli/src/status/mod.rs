@@ -23,7 +23,7 @@ The exit code is 1 after an ERROR, such as an alarm, and 0 after mere warnings."
 #[derive(Args)]
 #[command(after_help = HELP)]
 pub(super) struct StatusArgs {
-    /// At a replica, first compare HashKV with its etcd; both read all of their data
+    /// At a replica, first compare HashKV with its etcd; that member applies no write while it reads all of its data
     #[arg(long)]
     compare_hashes: bool,
     #[command(flatten)]
@@ -68,7 +68,7 @@ fn coloured(mut lines: Vec<String>, verdict: &str) -> Vec<String> {
 
 impl StoreReport {
     async fn fetch(client: &Client, compares_hashes: bool) -> Result<StoreReport, CommandError> {
-        let request = pb::OverviewRequest { asks_members: true, counts_revisions: true, compares_hashes };
+        let request = pb::OverviewRequest { asks_members: true, compares_hashes };
         let overview = client.overview(request).await?;
         if compares_hashes && overview.as_ref().is_none_or(|overview| overview.replica.is_none()) {
             return Err(status::no_replica().into());
