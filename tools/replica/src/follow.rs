@@ -36,8 +36,7 @@ impl EtcdReplica {
         for (index, url) in self.settings.urls.iter().enumerate().cycle() {
             let begun = Instant::now();
             let Err(interruption) = self.follow_member(url, &mut downloads, &mut spool).await else { return };
-            if self.keyspace.server().barrier().is_err() {
-                // The server is ending.
+            if interruption == Interruption::Ending || self.keyspace.server().barrier().is_err() {
                 return;
             }
             let has_caught_up = self.lag.lock().asked > begun;
@@ -88,7 +87,9 @@ impl EtcdReplica {
         // etcd may have compacted the revisions of the spool, so they precede the checks of the watch.
         if let Some(kept) = spool {
             match self.apply_spool(&source, downloads, kept).await {
-                Err(again @ (Interruption::Passing(_) | Interruption::Denied(_))) => return Err(again),
+                Err(again @ (Interruption::Passing(_) | Interruption::Denied(_) | Interruption::Ending)) => {
+                    return Err(again);
+                }
                 Err(reason) => warn!(%reason, "gives up the changes that it has kept during the copy"),
                 Ok(()) => {}
             }

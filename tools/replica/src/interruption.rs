@@ -25,6 +25,8 @@ pub(crate) enum Interruption {
     /// The replica cannot follow this source any more.
     #[error("{0}")]
     Final(String),
+    #[error("the server is ending")]
+    Ending,
 }
 
 impl From<Status> for Interruption {
@@ -45,12 +47,13 @@ impl From<Status> for Interruption {
 
 impl From<storage::Error> for Interruption {
     fn from(error: storage::Error) -> Interruption {
-        Interruption::Stuck(match error {
-            storage::Error::NoSpace => {
-                "the replica is full; free its volume, or raise its --quota-backend-bytes".to_owned()
-            }
-            error => error.to_string(),
-        })
+        match error {
+            storage::Error::Stopped => Interruption::Ending,
+            storage::Error::NoSpace => Interruption::Stuck(
+                "the replica is full; free its volume, or raise its --quota-backend-bytes".to_owned(),
+            ),
+            error => Interruption::Stuck(error.to_string()),
+        }
     }
 }
 
