@@ -162,6 +162,8 @@ async fn a_time_at_which_the_replica_was_away_is_refused() {
     await_output(&late, "status", "does not follow etcd").await;
     sleep(Duration::from_secs(1)).await;
     late.client_command("show a --at 1s").run().check(1, "its last revision is 2");
+    let status: serde_json::Value = serde_json::from_str(&late.client_command("status -o json").run().stdout).unwrap();
+    assert!(status["backup"]["lag_ms"].as_u64().unwrap() >= 7000, "{status}");
     source.start_again().await;
     await_output(&late, "status", "is healthy").await;
     check_equal(&source, &late).await;

@@ -76,7 +76,7 @@ impl Overview {
             problems: problems.into_iter().map(problem).collect(),
             space: Some(self.space(full_store.unwrap_or_default(), has_apiserver)),
             set_aside_folders: folders.iter().map(folder).collect(),
-            backup: backup.as_ref().map(backup_reach),
+            backup: backup.as_ref().map(|backup| backup_reach(backup, replica.as_ref())),
             certificates: certificates.iter().map(certificate).collect(),
             replica,
         }
@@ -137,9 +137,11 @@ fn problem(problem: HealthProblem) -> pb::OverviewProblem {
     pb::OverviewProblem { is_grave: problem.grave, headline: problem.headline, advice: problem.advice }
 }
 
-fn backup_reach(backup: &BackupStatus) -> pb::OverviewBackup {
+fn backup_reach(backup: &BackupStatus, replica: Option<&pb::Replica>) -> pb::OverviewBackup {
     let extent = &backup.extent;
-    pb::OverviewBackup { lag_ms: milliseconds(backup.lag), revision: extent.revision, oldest_ms: extent.oldest_ms }
+    // The bucket also lacks the changes of etcd that a replica lacks.
+    let lag_ms = milliseconds(backup.lag).saturating_add(replica.map_or(0, |replica| replica.lag_ms));
+    pb::OverviewBackup { lag_ms, revision: extent.revision, oldest_ms: extent.oldest_ms }
 }
 
 fn certificate(expiry: &CertificateExpiry) -> pb::OverviewCertificate {

@@ -284,7 +284,7 @@ fn beginning(source: &BackupSource, catalog: &Catalog, of_timeline: &RestoreRequ
     if !spans.is_empty() || timelines.next().is_some() {
         eprintln!(
             "sternpost: earlier timelines and what lies before a hole are left out; \
-             `sternpost backup list` shows them, and --line and --since choose one"
+             `sternpost backup list` shows them, and --line or an earlier moment chooses one"
         );
     }
     Ok(first.map_or(Moment::Newest, Moment::Time))
