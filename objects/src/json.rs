@@ -1,10 +1,11 @@
 //! Measures JSON before it becomes a tree, and reads and replaces the members of an object of any size and depth.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use memchr::memchr2;
 use serde::de::IgnoredAny;
-use serde_json::{Deserializer, Value};
+use serde_json::Value;
 
 use crate::limits::{Allowance, ITEM_BYTES, MAP_BYTES, MEMBER_BYTES};
 use crate::long_numbers;
@@ -52,9 +53,10 @@ pub(crate) fn tree(text: &[u8], allowance: &mut Allowance) -> Option<Value> {
 
 /// Like `Value::pointer`, which allocates twice for each segment of the path.
 pub fn value_at<'a>(tree: &'a Value, path: &str) -> Option<&'a Value> {
-    path.split('/').skip(1).try_fold(tree, |parent, segment| match parent {
+    // The segments are too short for the search that a single `char` would start.
+    path.split(['/']).skip(1).try_fold(tree, |parent, segment| match parent {
         Value::Array(items) => items.get(segment.parse::<usize>().ok()?),
-        _ if segment.contains('~') => parent.get(segment.replace("~1", "/").replace("~0", "~")),
+        _ if segment.contains(['~']) => parent.get(segment.replace("~1", "/").replace("~0", "~")),
         _ => parent.get(segment),
     })
 }
@@ -65,7 +67,7 @@ pub(crate) struct ObjectText<'a>(&'a str);
 
 /// One member of an object.
 pub(crate) struct MemberText<'a> {
-    pub(crate) name: String,
+    pub(crate) name: Cow<'a, str>,
     /// The name as it was written, with its quotes.
     quoted: &'a str,
     pub(crate) value: &'a str,
@@ -82,7 +84,10 @@ impl<'a> ObjectText<'a> {
         let mut rest = self.0;
         std::iter::from_fn(move || {
             let quoted = next_value(&mut rest)?;
-            let name = serde_json::from_str(quoted).unwrap_or_else(|_| quoted.to_owned());
+            let name = match quoted.get(1..quoted.len() - 1) {
+                Some(plain) if !plain.contains('\\') => Cow::Borrowed(plain),
+                _ => serde_json::from_str(quoted).map_or(Cow::Borrowed(quoted), Cow::Owned),
+            };
             Some(MemberText { name, quoted, value: next_value(&mut rest)? })
         })
     }
@@ -90,7 +95,7 @@ impl<'a> ObjectText<'a> {
     /// The members with these names, from one pass over the text. Of two with one name the last counts.
     pub(crate) fn pick(self, names: &[&str]) -> PickedMembers<'a> {
         let mut picked = BTreeMap::new();
-        for member in self.members().filter(|member| names.contains(&member.name.as_str())) {
+        for member in self.members().filter(|member| names.contains(&&*member.name)) {
             picked.insert(member.name, member.value);
         }
         PickedMembers(picked)
@@ -120,7 +125,7 @@ impl<'a> ObjectText<'a> {
             out.extend(value.into_iter().flat_map(|value| [comma, quoted, ":", value]));
         };
         for member in self.members() {
-            while let Some((name, value)) = added.next_if(|(name, _)| *name < member.name.as_str()) {
+            while let Some((name, value)) = added.next_if(|(name, _)| *name < &*member.name) {
                 write(&format!("\"{name}\""), *value);
             }
             let replacement = replaced.iter().find(|(name, _)| *name == member.name);
@@ -132,7 +137,7 @@ impl<'a> ObjectText<'a> {
 }
 
 /// Some members of an object, by name.
-pub(crate) struct PickedMembers<'a>(BTreeMap<String, &'a str>);
+pub(crate) struct PickedMembers<'a>(BTreeMap<Cow<'a, str>, &'a str>);
 
 impl<'a> PickedMembers<'a> {
     pub(crate) fn get(&self, name: &str) -> Option<&'a str> {
@@ -144,12 +149,21 @@ impl<'a> PickedMembers<'a> {
     }
 }
 
-/// Splits off one of `{`, `:` and `,`, and the value behind it.
+/// Splits off one of `{`, `:` and `,`, and the value behind it. The text is valid, so its brackets tell the end.
 fn next_value<'a>(rest: &mut &'a str) -> Option<&'a str> {
-    let text = rest.trim_start().strip_prefix(['{', ':', ','])?.trim_start();
-    let mut values = Deserializer::from_str(text).into_iter::<IgnoredAny>();
-    values.next()?.ok()?;
-    let (value, after) = text.split_at_checked(values.byte_offset())?;
+    let text = rest.trim_start().strip_prefix(['{', ':', ','])?;
+    let mut depth = 0_usize;
+    let (end, _) = outside_strings(text.as_bytes()).find(|(_, letter)| {
+        match letter {
+            b':' | b',' | b'}' if depth == 0 => return true,
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        false
+    })?;
+
+    let (value, after) = text.split_at_checked(end)?;
     *rest = after;
-    Some(value)
+    Some(value.trim()).filter(|value| !value.is_empty())
 }

@@ -33,7 +33,7 @@ fn members(object: ObjectText<'_>, deciding: &[&str], allowance: &mut Allowance)
     let mut others = BytesSummary::default();
     for member in object.members().filter(|member| deciding != OF_OBJECT || member.name != "metadata") {
         let text = member.value.as_bytes();
-        let tree = if deciding.contains(&member.name.as_str()) {
+        let tree = if deciding.contains(&&*member.name) {
             json::tree(text, &mut Allowance::new(DECIDING_BYTES_MAX))
         } else if shown.len() < MEMBERS_MAX {
             json::tree(text, allowance)
@@ -42,7 +42,7 @@ fn members(object: ObjectText<'_>, deciding: &[&str], allowance: &mut Allowance)
             others.add(text);
             continue;
         };
-        shown.insert(member.name, tree.unwrap_or_else(|| length_and_hash(text).into()));
+        shown.insert(member.name.into_owned(), tree.unwrap_or_else(|| length_and_hash(text).into()));
     }
     if others.len > 0 {
         shown.insert("(more fields)".to_owned(), format!("({})", others.text()).into());

@@ -1,9 +1,9 @@
 //! The functions that pass over text in blocks agree with those that look at each character.
 
 use kit::Rng;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::json::outside_strings;
+use crate::json::{MemberText, ObjectText, outside_strings};
 use crate::text::is_unsafe;
 use crate::{escaped_json, escaped_text, value_at};
 
@@ -58,5 +58,32 @@ fn a_path_means_what_a_json_pointer_does() {
     let tree = json!({"a": [{"b/c": 1, "~1": 2}], "0": 3});
     for path in ["", "/a", "/0", "/a/0/b~1c", "/a/0/~01", "/a/1", "/a/b", "/0/0", "/b"] {
         assert_eq!(value_at(&tree, path), tree.pointer(path), "{path}");
+    }
+}
+
+fn random_value(rng: &mut Rng, depth: usize) -> Value {
+    let text = |rng: &mut Rng| random_text(rng, &['"', '\\', ':', ',', '{', '}', '[', ']', ' ']);
+    match rng.below(if depth == 0 { 3 } else { 5 }) {
+        0 => Value::Null,
+        1 => rng.below(1000).into(),
+        2 => text(rng).into(),
+        3 => (0..rng.below(4)).map(|_| random_value(rng, depth - 1)).collect(),
+        _ => (0..rng.below(4)).map(|_| (text(rng), random_value(rng, depth - 1))).collect(),
+    }
+}
+
+#[test]
+fn the_members_of_a_text_are_those_of_its_tree() {
+    let rng = &mut Rng::new(kit::seed());
+    for _ in 0..3000 {
+        let tree = random_value(rng, 3);
+        let text = if rng.chance(50) { format!("{tree}") } else { format!(" {tree:#}\n") };
+
+        let members = ObjectText::parse(&text).map(|object| {
+            let parsed =
+                |member: MemberText<'_>| (member.name.into_owned(), serde_json::from_str(member.value).unwrap());
+            object.members().map(parsed).collect()
+        });
+        assert_eq!(members.as_ref(), tree.as_object(), "{text}");
     }
 }
