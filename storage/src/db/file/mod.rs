@@ -33,6 +33,7 @@
 //! | fails only the read that meets a child of order 31, and names that order | a dead end stands in for a corrupt page, and `errors.rs` rewords the error | `a_dead_end_fails_only_its_own_reads` |
 //! | reads none of our rows when it opens a file, unless it has debug assertions | a file with a corrupt page opens | the same |
 //! | commits when it is dropped, and reads its own tables only to open or commit | the guard blocks that commit, and the scrub reads those tables | `no_zeroed_sector_lets_a_flush_overwrite_a_row` |
+//! | lends each value from its page, in which the values are adjacent | the scrub tells pages apart by addresses, and looks up only the first and last row of each | `a_cursor_lends_the_adjacent_values_of_each_page` |
 //! | asks for a writer by the lock of one byte, and for another protocol by that of a range | `Beside` in `db/open.rs` reads an open file without a repair | `an_open_file_is_read_beside_its_writer` |
 
 pub(super) mod backend;

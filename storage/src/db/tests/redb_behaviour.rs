@@ -82,3 +82,25 @@ fn an_open_file_is_read_beside_its_writer() {
     assert!(backend.bytes_read() < disk.read(&path()).len() as u64 / 4, "a repair reads the whole file");
     assert!(everything(&reader).1 == everything(&db.reader().unwrap()).1);
 }
+
+#[test]
+fn a_cursor_lends_the_adjacent_values_of_each_page() {
+    let disk = MemoryDisk::new();
+    drop(filled(&disk, CACHE_BYTES));
+
+    for cache_bytes in [TINY_CACHE_BYTES, CACHE_BYTES] {
+        let db = Db::open(&on(&disk), &path(), cache_bytes).unwrap();
+        let reader = db.reader().unwrap();
+        let mut end = std::ptr::null();
+        let mut pages = 0;
+        let count_page = |_: &[u8], row: &[u8]| {
+            pages += u64::from(std::mem::replace(&mut end, row.as_ptr_range().end) != row.as_ptr());
+            Ok(())
+        };
+        reader.each_row(TableId::Changes, count_page).unwrap();
+
+        let leaves = redb::ReadableTableMetadata::stats(&reader.changes).unwrap().leaf_pages();
+        assert!(leaves > 10, "{leaves}");
+        assert_eq!(pages, leaves);
+    }
+}
