@@ -111,6 +111,8 @@ impl KeyWalk {
                 if old.is_none() && older < view.oldest_retained_of(found.key()) {
                     return Ok(None);
                 }
+                // The old value may be a delta from the new one.
+                let new = on_unreadable.fetch(view, Some(found))?;
                 let old = match old {
                     None => match last_put(view, found)? {
                         Some(later) => ChangeSide::unfound(view, older, &later, permit)?,
@@ -118,7 +120,6 @@ impl KeyWalk {
                     },
                     old => on_unreadable.fetch(view, old.as_ref())?,
                 };
-                let new = on_unreadable.fetch(view, Some(found))?;
                 (old != new).then_some(if backwards { [new, old] } else { [old, new] })
             }
         })
@@ -302,7 +303,9 @@ impl VersionWalk {
         };
         let previous = view.get(&key, RevisionPair::last_of(Revision(at.main.0 - 1)))?;
         let moment = Some(moment(view, at.main)?);
-        let change = self.on_unreadable.change(key, [side(previous.as_ref())?, side(Some(&version))?]);
+        // The previous value may be a delta from this one.
+        let after = side(Some(&version))?;
+        let change = self.on_unreadable.change(key, [side(previous.as_ref())?, after]);
         Ok(change.map(|change| pb::Change { moment, is_made_again, ..change }))
     }
 }

@@ -105,7 +105,8 @@ impl DbReader {
     }
 }
 
-fn decoded(version: &PinnedValue<'_>, encoding: Encoding, context: &[u8]) -> Result<Bytes, Error> {
+pub(super) fn decoded(version: &PinnedValue<'_>, encoding: Encoding, context: &[u8]) -> Result<Bytes, Error> {
+    visited!(1);
     let len = usize::try_from(encoding.len).unwrap_or(usize::MAX);
     match codec::decode(&version.joined_chunks(), context, len) {
         Some(value) if crc32fast::hash(&value) == encoding.checksum => Ok(value.into()),

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use redb::{Cursor, ReadableTable};
 
 use super::changes::disagree;
+use super::decoding::decoded;
 use super::value_chunks::PinnedValue;
 use crate::db::DbReader;
 use crate::db::file::errors::InTable;
@@ -40,6 +41,20 @@ impl DbReader {
     /// The value of the put at `at`, wherever it is stored. Errors: `Io`; `Corrupt`, also if there is no such put.
     pub(crate) fn value(&self, at: RevisionPair) -> Result<Bytes, Error> {
         self.value_of(&self.fetched(self.read_version(&mut None, at)?, &mut self.files.caching_reader())?)
+    }
+
+    /// Like `value`, given that of another put. A delta from that put then needs none of the deltas behind it.
+    pub(crate) fn value_beside(&self, at: RevisionPair, known: Option<(RevisionPair, Bytes)>) -> Result<Bytes, Error> {
+        let Some((known_at, known)) = known else { return self.value(at) };
+        if at == known_at {
+            return Ok(known);
+        }
+
+        let version = self.read_version(&mut None, at)?;
+        match version.encoding()? {
+            Some(encoding) if encoding.next == Some(known_at) => decoded(&version, encoding, &known),
+            _ => self.value_of(&self.fetched(version, &mut self.files.caching_reader())?),
+        }
     }
 
     /// Sorts `wanted` into disk order, and calls `each` with the number of each revision pair and the value of its put.

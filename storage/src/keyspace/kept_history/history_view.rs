@@ -11,6 +11,7 @@ use crate::db::Tombstones;
 use crate::keyspace::Keyspace;
 use crate::keyspace::handles::ServerHandle;
 use crate::keyspace::kept_history::unswept::{KeyFate, RuleInView};
+use crate::locks::lock;
 use crate::model::error::Error;
 use crate::model::history::{HistoryGap, OldestRetained};
 use crate::model::permit::ReadPermit;
@@ -42,6 +43,8 @@ pub struct HistoryView {
     time: StoreTime,
     /// The last answer of `time_of`. A search takes dozens of reads, and a listing asks for neighbouring revisions.
     last_time: Mutex<Option<SharedTime>>,
+    /// The last value that was read from `changes`. The version before it may be a delta from it.
+    last_value: Mutex<Option<(RevisionPair, Bytes)>>,
 }
 
 /// A put or a deletion, without its value. Only the view that found it can fetch the value.
@@ -117,6 +120,7 @@ impl ServerHandle<'_> {
             current: head.revision,
             time: head.time,
             last_time: Mutex::new(None),
+            last_value: Mutex::new(None),
             bytes_max: head.retention.bytes_max(head.disk.steady_limit()),
         }
     }
@@ -281,10 +285,11 @@ impl HistoryView {
         }
     }
 
-    /// A version with its value. Errors: `Compacted` if a server has kept the version without its value.
+    /// A version with its value. The versions of a key are cheapest newest first. Errors: `Compacted` if a server has kept
+    /// the version without its value.
     pub fn fetch(&self, PastVersion(version): &PastVersion) -> Result<KeyValue, Error> {
         self.keyspace.while_open(|| {
-            let found = self.sources.key_value(version)?;
+            let found = self.key_value(version)?;
             if let Some(rule) = &self.rule
                 && !version.is_tombstone()
                 && !rule.keeps(&self.sources, version, &found.value, self.fate_of_key(version)?)?
@@ -293,6 +298,14 @@ impl HistoryView {
             }
             Ok(found)
         })
+    }
+
+    fn key_value(&self, version: &FoundVersion) -> Result<KeyValue, Error> {
+        let Some(at) = version.value_in_changes() else { return self.sources.key_value(version) };
+        let known = lock(&self.last_value).take();
+        let value = self.sources.db.value_beside(at, known)?;
+        *lock(&self.last_value) = Some((at, value.clone()));
+        Ok(KeyValue { value, ..version.without_value() })
     }
 
     /// The first `limit` revision pairs within `revision_range` at which `wanted` keys of a range changed, with those keys.

@@ -138,3 +138,27 @@ fn a_pass_over_all_values_reads_each_once() {
     check(&keyspace, 115, |keyspace| assert_eq!(history(keyspace, 2).len(), KEYS));
     check(&keyspace, 115, |keyspace| assert!(keyspace.defragment().wait().is_ok()));
 }
+
+#[test]
+fn a_walk_back_through_the_versions_of_a_key_decodes_each_delta_once() {
+    const VERSIONS: u8 = 30;
+    let keyspace =
+        filled(Some(HistoryPolicy { bytes_max: Some(u64::MAX), ..HistoryPolicy::new(Duration::from_secs(3600)) }));
+    let value = |version: u8| [vec![version], Rng::new(0).bytes(VALUE_BYTES)].concat();
+    let first = keyspace.revision().0 + 1;
+    for version in 0..VERSIONS {
+        keyspace.put(put("edited", value(version))).wait().unwrap();
+    }
+    compact(&keyspace);
+
+    let view = keyspace.history();
+    let mut decoded = 0;
+    for version in (0..VERSIONS).rev() {
+        let at = RevisionPair::last_of(Revision(first + i64::from(version)));
+        let put = view.get(b"edited", at).unwrap().unwrap();
+        let (found, visited) = crate::testing::visits::count(|| view.fetch(&put).unwrap());
+        assert_eq!(found.value, value(version));
+        decoded += visited;
+    }
+    assert!((10..usize::from(VERSIONS)).contains(&decoded), "{decoded} deltas were decoded");
+}
