@@ -5,7 +5,7 @@ use crate::model::error::Error;
 use crate::model::types::RevisionPair;
 
 /// Checks consecutive rows of `changes`: the chunks of each value must be in order and complete.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ChunkCheck {
     open: Option<Open>,
 }

@@ -136,7 +136,11 @@ impl<'t> Rows<'t> {
                 let row_key = layout::change_key(at);
                 stored.skip_to(&row_key)?;
                 while let Some((key, row)) = stored.next_with(&row_key)? {
-                    chain.pass(key.value(), &layout::as_written(key.value(), row.value()))?;
+                    let before = chain;
+                    if !chain.pass(key.value(), row.value())? {
+                        chain = before;
+                        chain.pass(key.value(), &layout::as_written(key.value(), row.value()))?;
+                    }
                     bytes += row.value().len();
                     edits.push(new_rows.next().unwrap_or_else(|| (key.value().to_vec(), None)));
                 }
