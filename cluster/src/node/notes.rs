@@ -35,7 +35,7 @@ pub(super) struct FollowerReport {
     pub(super) is_synced: bool,
     /// Its proposals do not come back.
     pub(super) has_lost_proposals: bool,
-    /// It can reach no quorum without its leader. Release 0.8.0 never sets this.
+    /// It can reach no quorum without its leader.
     pub(super) needs_leader: bool,
 }
 

@@ -19,8 +19,6 @@
 //! tell whether a silent member is down, or only cut off from it. So each follower also reports whether it reaches a
 //! quorum without the leader, and the leader stays unless one does. If a resignation still does not help, the member
 //! waits twice as long before its next one.
-//!
-//! A follower of release 0.8.0 does not report that, and is assumed to reach all members.
 
 use std::collections::BTreeMap;
 

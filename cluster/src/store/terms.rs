@@ -18,7 +18,7 @@ const TERMS_MAX: usize = 1024;
 pub struct TermEnds {
     /// By term, the last index that is known to be committed.
     ends: BTreeMap<u64, u64>,
-    /// Always empty. Members of 0.8.0 expect it in the packet.
+    /// Always empty. Members of 0.9.0 expect it in the packet.
     first_frames: BTreeMap<u64, [u8; 16]>,
 }
 

@@ -171,7 +171,7 @@ fn leaders_resign_ever_more_slowly_if_all_links_are_bad_and_promptly_again_after
     assert!(matches!(bench.leader_of(B), Some(B | C)));
 }
 
-/// A follower of release 0.8.0 does not tell that it misses a member.
+/// The follower does not tell that it misses a member.
 #[test]
 fn the_only_possible_leader_returns_and_nobody_looks_healthy_until_its_link_is_mended() {
     let mut bench = Bench::new();

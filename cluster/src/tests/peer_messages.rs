@@ -1,4 +1,4 @@
-//! The bytes of Raft's messages in release 0.8.0, whose members run beside ours in a rolling upgrade.
+//! The bytes of Raft's messages in release 0.9.0, whose members run beside ours in a rolling upgrade.
 //!
 //! `node/notes.rs` pins the fields in which the notes travel, and `formats.rs` the bytes of a table of members.
 

@@ -13,12 +13,6 @@ async fn the_revision_is_raised_only_while_every_member_answers() {
         .unwrap();
     let line = format!("load {}", file.display());
 
-    if std::env::var_os("STERNPOST_TEST_OLDER_BINARY").is_some() {
-        let refused = tokio::task::block_in_place(|| fleet.servers[0].client_command(&line).run());
-        refused.check_refusal(&format!("the member {:x} is down or runs an earlier release", fleet.id(1).await));
-        return fleet.check_equal(&[0, 1, 2]).await;
-    }
-
     let id = fleet.id(absent).await;
     fleet.stop(absent).await;
     let refused = tokio::task::block_in_place(|| fleet.servers[follower].client_command(&line).run());

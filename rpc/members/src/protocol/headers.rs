@@ -10,9 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{PeerGreeting, SMALL_BYTES};
 
-/// Lists the features of the database file that the sender reads. Without it, 0.8.0 would decompress a snapshot.
-const FEATURES: &str = "sternpost-features";
-const COMPRESSED_VALUES: &str = "compressed-values";
 /// The values of these four headers are packets in base64.
 const INCARNATION: &str = "sternpost-incarnation";
 const CLAIM: &str = "sternpost-claim";
@@ -27,7 +24,6 @@ pub struct Login {
 }
 
 pub(crate) fn write(mut request: Builder, greeting: &PeerGreeting, login: Option<&Login>) -> Builder {
-    request = request.header(FEATURES, COMPRESSED_VALUES);
     if let Some(claim) = &greeting.claim {
         request = request.header(CLAIM, STANDARD.encode(packet(claim)));
     }

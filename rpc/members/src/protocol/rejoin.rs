@@ -42,7 +42,7 @@ pub enum RejoinAnswer {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ChangedCluster {
     pub(crate) table: MemberTable,
-    /// The size of the snapshot that a new member fetches. Nobody reads it, but 0.8.0 expects it in the packet.
+    /// The size of the snapshot that a new member fetches. Nobody reads it, but 0.9.0 expects it in the packet.
     pub(crate) state_bytes: u64,
 }
 

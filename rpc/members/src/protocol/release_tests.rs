@@ -1,4 +1,4 @@
-//! The packets and headers of release 0.8.0, whose members run beside ours in a rolling upgrade.
+//! The packets and headers of release 0.9.0, whose members run beside ours in a rolling upgrade.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -15,12 +15,11 @@ use storage::MemberId;
 
 use super::{Login, MEDIA_TYPE, PATH, PeerAnswer, PeerGreeting, PeerQuestion, PeerRequest, SMALL_BYTES, headers};
 
-const PACKETS: &str = include_str!("packets-0.8.0.txt");
+const PACKETS: &str = include_str!("packets-0.9.0.txt");
 
 /// The headers of a sender that has everything to tell.
-const HEADERS: [(&str, &str); 5] = [
+const HEADERS: [(&str, &str); 4] = [
     ("sternpost-claim", "DAAAAMqE3C8BBXRva2VuAQJtMgc="),
-    ("sternpost-features", "compressed-values"),
     ("sternpost-incarnation", "AQAAAL9n2dwI"),
     ("sternpost-lease-grace", "AgAAAKhAznAJCg=="),
     ("sternpost-login", "DAAAALzkAdsEcm9vdAZzZWNyZXQ="),
@@ -59,22 +58,22 @@ fn check_section<T: Serialize + DeserializeOwned>(name: &str) {
 }
 
 #[test]
-fn each_question_has_the_bytes_of_0_8_0() {
+fn each_question_has_the_bytes_of_0_9_0() {
     check_section::<PeerQuestion>("[questions]");
 }
 
 #[test]
-fn each_answer_has_the_bytes_of_0_8_0() {
+fn each_answer_has_the_bytes_of_0_9_0() {
     check_section::<PeerAnswer>("[answers]");
 }
 
 #[test]
-fn the_first_packet_of_a_request_has_the_bytes_of_0_8_0() {
+fn the_first_packet_of_a_request_has_the_bytes_of_0_9_0() {
     check_section::<(PeerGreeting, PeerQuestion)>("[request]");
 }
 
 #[test]
-fn a_request_has_the_path_and_the_headers_of_0_8_0() {
+fn a_request_has_the_path_and_the_headers_of_0_9_0() {
     assert_eq!(PATH, "/sternpost/member/1");
     assert_eq!(MEDIA_TYPE, "application/x-sternpost-packets");
 
@@ -97,14 +96,14 @@ fn a_request_has_the_path_and_the_headers_of_0_8_0() {
 }
 
 #[tokio::test]
-async fn a_request_of_0_8_0_is_understood() {
+async fn a_request_of_0_9_0_is_understood() {
     let (_, first_packet) = section("[request]").remove(0);
     let mut request = Request::post(PATH).header("content-type", MEDIA_TYPE);
     for (name, value) in HEADERS {
         request = request.header(name, value);
     }
-    // 0.8.0 adds this one for a member that has never started.
-    request = request.header("sternpost-to-unstarted", "true");
+    // 0.9.0 adds this one, and does not need it back.
+    request = request.header("sternpost-features", "compressed-values");
 
     let request = PeerRequest::read(request.body(Body::from(first_packet)).unwrap()).await.unwrap();
 

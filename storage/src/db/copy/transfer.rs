@@ -10,7 +10,7 @@
 //! last chunk   255 · format u32 · applied · cursor · per table: rows u64 · sum of checksums u64 · kept history, if any
 //! ```
 //!
-//! The format is the lowest that announces the features, because a receiver of 0.8.0 computes that number and compares
+//! The format is the lowest that announces the features, because a receiver of 0.9.0 computes that number and compares
 //! it. The features come first, so that a receiver refuses an unknown one by its name before it meets its rows.
 
 use std::collections::VecDeque;

@@ -157,7 +157,7 @@ impl Features {
         Feature::ALL.iter().copied().filter(move |feature| self.has(*feature))
     }
 
-    /// The lowest format that announces these features. Members of 0.8.0 expect that number in a transfer.
+    /// The lowest format that announces these features. Members of 0.9.0 expect that number in a transfer.
     pub(crate) fn lowest_format(self) -> u32 {
         self.iter().map(Feature::first_format).max().unwrap_or(PLAIN_FORMAT)
     }

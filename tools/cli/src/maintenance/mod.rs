@@ -25,11 +25,7 @@ fn work_timeout() -> Duration {
 
 /// The space by kind. `None` if the server cannot tell, which costs the command only a remark.
 async fn space(client: &Client) -> Option<pb::OverviewSpace> {
-    client
-        .overview(pb::OverviewRequest { asks_members: false, counts_revisions: true, compares_hashes: false })
-        .await
-        .ok()??
-        .space
+    client.overview(pb::OverviewRequest { asks_members: false, compares_hashes: false }).await.ok()??.space
 }
 
 /// The bytes by which advice goes. The lower bound alone can be near 0 in a store that compresses well.

@@ -90,7 +90,6 @@ fn notes(table: &pb::TopResponse) -> Vec<String> {
         let why = match member.state() {
             State::Counted => return None,
             State::Silent => "does not answer",
-            State::Older => "runs an older release",
         };
         let name = if member.name.is_empty() { format!("{:x}", member.id) } else { escaped_line(&member.name) };
         Some(format!("note: member {name} {why}, so its clients are missing"))

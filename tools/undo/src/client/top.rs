@@ -65,7 +65,6 @@ fn member(member: &pb::TopMember) -> Value {
     let state = match member.state() {
         State::Counted => "counted",
         State::Silent => "silent",
-        State::Older => "older",
     };
     json!({"id": format!("{:x}", member.id), "name": member.name, "state": state})
 }
