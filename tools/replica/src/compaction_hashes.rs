@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use rpc_services::hash_kv::Hashed;
 use rpc_wire::status;
-use storage::{KeyRange, Revision};
-use tracing::info;
+use storage::{Error, HistoryView, Key, KeyRange, Revision};
+use tracing::{info, warn};
 
 use crate::blocking;
 use crate::hashes::COMPARISON_INTERVAL;
@@ -16,15 +16,24 @@ use crate::interruption::Interruption;
 use crate::replica::EtcdReplica;
 use crate::source::Source;
 
-/// The first keys of the store, among which one must live.
-const PROBED_KEYS: usize = 4096;
+/// After so many of its own hashes without a result, the replica rests until the next comparison is due.
+const ATTEMPTS_MAX: u32 = 4;
+/// The keys of one step of the search for a living key.
+const STEP_KEYS: usize = 256;
 
 /// A comparison between two compactions.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CompactionHashes {
     own: Option<Hashed>,
+    attempts: u32,
     has_differed: bool,
     ended: Option<Instant>,
+}
+
+impl CompactionHashes {
+    fn just_ended() -> CompactionHashes {
+        CompactionHashes { ended: Some(Instant::now()), ..CompactionHashes::default() }
+    }
 }
 
 impl EtcdReplica {
@@ -40,25 +49,43 @@ impl EtcdReplica {
                 }
                 Some(is_equal) => {
                     self.record_comparison(source, own.revision, is_equal);
-                    state = CompactionHashes { ended: Some(Instant::now()), ..CompactionHashes::default() };
+                    state = CompactionHashes::just_ended();
                 }
             }
             *self.compaction_hashes.lock() = state;
         }
 
         let is_due = state.ended.is_none_or(|ended| ended.elapsed() >= COMPARISON_INTERVAL);
-        if is_due && state.own.is_none() && self.has_key_at(upto).await {
+        if !is_due || state.own.is_some() {
+            return Ok(());
+        }
+        if state.attempts == ATTEMPTS_MAX {
+            warn!("the hashes of {ATTEMPTS_MAX} compactions could not be compared; that needs etcd 3.5.5 or later");
+            *self.compaction_hashes.lock() = CompactionHashes::just_ended();
+            return Ok(());
+        }
+
+        // Without a living key, etcd's hash of a compaction depends on its release.
+        let view = self.keyspace.history();
+        if blocking(move || has_key_at(&view, upto)).await? {
+            // An attempt also counts if the connection ends during it.
+            self.compaction_hashes.lock().attempts += 1;
             let own = self.own_hash(upto).await?;
             self.compaction_hashes.lock().own = own;
         }
         Ok(())
     }
+}
 
-    /// Without a living key, etcd's hash of a compaction depends on its release.
-    async fn has_key_at(&self, revision: Revision) -> bool {
-        let view = self.keyspace.history();
-        let scanned = blocking(move || view.scan(&KeyRange::all(), revision, PROBED_KEYS)).await;
-        scanned.is_ok_and(|(found, _)| found.iter().any(|version| !version.is_deletion()))
+fn has_key_at(view: &HistoryView, revision: Revision) -> Result<bool, Error> {
+    let mut range = KeyRange::all();
+    loop {
+        let (found, next) = view.scan(&range, revision, STEP_KEYS)?;
+        if found.iter().any(|version| !version.is_deletion()) {
+            return Ok(true);
+        }
+        let Some(next) = next else { return Ok(false) };
+        range.start = Key::new(next)?;
     }
 }
 

@@ -52,7 +52,7 @@ impl DownloadTurns {
         self.pause = (2 * self.pause).clamp(PAUSE_MIN, PAUSE_MAX);
         // This stands if the download is cut off.
         self.next = begun + self.pause;
-        let download = source.download(dir).await;
+        let download = source.download(dir, purpose).await;
         // So etcd spends at most half of its time on snapshots, however often its users change.
         self.next = Instant::now() + self.pause.max(begun.elapsed());
         download

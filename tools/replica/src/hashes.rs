@@ -39,6 +39,7 @@ pub(crate) struct Comparison {
 impl EtcdReplica {
     /// Runs apart from the connection, and repeats no failed attempt early.
     pub(crate) async fn compare_regularly(self: Arc<Self>) {
+        self.serving.wait().await;
         sleep(FIRST_DELAY).await;
         loop {
             let Ok(source) = self.source().await else {
@@ -81,6 +82,10 @@ impl EtcdReplica {
     }
 
     pub(crate) fn record_comparison(&self, source: &Source, revision: Revision, is_equal: bool) {
+        // The result of a compaction arrives late, and says nothing about the revisions behind it.
+        if is_equal && self.comparison.lock().is_some_and(|last| last.moment.revision > revision.0) {
+            return;
+        }
         if is_equal {
             info!(with = source.url, %revision, "the hashes of etcd and the replica are equal");
         } else {

@@ -57,9 +57,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 /// Runs minutes of work at the lowest priority, which its threads inherit. A busy etcd may need the same cores.
 async fn at_low_priority<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let lowered = || {
-        // Elsewhere the call would lower the whole process. If it fails, the work only runs sooner.
-        #[cfg(target_os = "linux")]
-        let _ = rustix::process::setpriority_process(None, 19);
+        rpc_net::system::lower_thread_priority();
         work()
     };
     // No thread can raise its priority again, so this one is not from the pool.

@@ -69,7 +69,9 @@ impl EtcdReplica {
         if let Some(compacted) = source.compacted_above(self.keyspace.status().compacted).await?
             && compacted <= self.keyspace.revision()
         {
-            self.compare_at_compaction(source, compacted).await?;
+            if let Err(interruption) = self.compare_at_compaction(source, compacted).await {
+                warn!("cannot compare hashes with etcd: {}", interruption.at(&source.url));
+            }
             self.compact(compacted).await?;
         }
         Ok(())

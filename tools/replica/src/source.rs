@@ -220,7 +220,7 @@ impl Source {
     }
 
     /// Fetches a snapshot into the data directory, and checks its hash.
-    pub(crate) async fn download(&self, dir: &Path) -> Result<Download, Interruption> {
+    pub(crate) async fn download(&self, dir: &Path, purpose: Purpose) -> Result<Download, Interruption> {
         let path = Entry::SourceSnapshotDraft.path(dir);
         let failed = |error| Error::io(format!("write {}", path.display()), &error);
         info!(from = self.url, "fetching a snapshot of etcd");
@@ -248,7 +248,12 @@ impl Source {
             }
         }
 
-        let snapshot = at_low_priority(move || SnapshotFile::of_file(file)).await?;
+        let check = move || SnapshotFile::of_file(file);
+        let snapshot = match purpose {
+            Purpose::Keys => at_low_priority(check).await?,
+            // A revoked right must end soon.
+            Purpose::Users => blocking(check).await?,
+        };
         Ok(Download { snapshot, path: draft })
     }
 }

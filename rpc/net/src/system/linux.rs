@@ -84,3 +84,9 @@ pub fn is_mount_root(path: &Path) -> Option<bool> {
     let is_authenticated = found.stx_attributes_mask.contains(StatxAttributes::MOUNT_ROOT);
     is_authenticated.then(|| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }
+
+/// Gives this thread, and those that it starts, the lowest priority for good. After a failure they keep theirs.
+pub fn lower_thread_priority() {
+    const NICEST: i32 = 19;
+    let _ = rustix::process::setpriority_process(None, NICEST);
+}

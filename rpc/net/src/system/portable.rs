@@ -26,6 +26,9 @@ pub fn process_usage() -> Option<ProcessUsage> {
     None
 }
 
+/// Does nothing, because `setpriority` would lower the whole process.
+pub fn lower_thread_priority() {}
+
 /// The number of open file descriptors; `None` without `/dev/fd`.
 pub fn open_descriptors() -> Option<u64> {
     let listed = std::fs::read_dir("/dev/fd").ok()?.count() as u64;
