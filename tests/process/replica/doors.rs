@@ -151,6 +151,10 @@ async fn a_replica_and_another_store_do_not_take_each_others_directory_or_port()
     let mut fresh = prepare_replica(&source);
     check_refused(&mut fresh, "the first copy of etcd has failed").await;
     assert!(!fresh.data().exists());
+    let interrupted = tempfile::tempdir().unwrap();
+    std::fs::write(interrupted.path().join("source.new"), "the beginning of a snapshot").unwrap();
+    check_refused(&mut Server::prepare(&[]).on(interrupted.path().to_owned()), "it is the directory of a replica")
+        .await;
 
     let url = source.url();
     let start =

@@ -107,6 +107,45 @@ async fn a_hole_is_named_and_what_was_deleted_in_it_can_be_restored() {
 }
 
 #[tokio::test]
+async fn a_deletion_at_the_end_of_a_hole_keeps_its_revision() {
+    let (source, _) = source().await;
+    let mut replica = replica_of(&source).await;
+    run_all(&source, &["put gone 1"]);
+    check_equal(&source, &replica).await;
+    replica.kill();
+    run_all(&source, &["put other 1", "put other 2", "del gone", "compact 5"]);
+    replica.start_again().await;
+    check_equal(&source, &replica).await;
+
+    let listing = replica.run("history gone -o json").unwrap();
+    assert!(listing.lines().any(|line| line.contains("deleted") && line.contains(r#""revision":5,"#)), "{listing}");
+}
+
+/// A file `source.spool` whose one frame creates the key `k` at this revision, with the value `v`.
+fn spool_with_put(revision: u8) -> Vec<u8> {
+    let frame = [10, 14, 18, 12, 10, 1, b'k', 16, revision, 24, revision, 32, 1, 42, 1, b'v', 24, 1];
+    [&18_u32.to_le_bytes()[..], &crc32fast::hash(&frame).to_le_bytes(), &frame].concat()
+}
+
+#[tokio::test]
+async fn a_spool_is_applied_without_its_source_unless_it_lacks_its_snapshot() {
+    let (mut source, _) = source().await;
+    let mut replica = replica_of(&source).await;
+    source.kill();
+    let spool = replica.data().join("source.spool");
+
+    for (revision, expected) in [(3, ""), (2, "k\nv\n")] {
+        replica.kill();
+        std::fs::write(&spool, spool_with_put(revision)).unwrap();
+        replica.spawn();
+        await_output(&replica, "status", "does not follow etcd").await;
+
+        assert_eq!(replica.run("get k --consistency=s").unwrap(), expected);
+        assert!(!spool.exists() && !replica.log().contains("cannot apply"), "{}", replica.log());
+    }
+}
+
+#[tokio::test]
 async fn a_long_backlog_arrives_whole_and_in_order() {
     let (source, client) = source().await;
     let mut replica = replica_of(&source).await;

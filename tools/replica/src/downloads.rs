@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use crate::interruption::Interruption;
+use crate::settings::ReplicaSettings;
 use crate::source::{Download, Purpose, Source};
 use crate::spool::NewSpool;
 
@@ -31,11 +32,12 @@ impl DownloadTurns {
     /// Begins a spool, and then fetches a snapshot of the keys.
     pub(crate) async fn download_with_spool(
         &mut self,
+        settings: &ReplicaSettings,
         source: &Arc<Source>,
         dir: &Path,
     ) -> Result<(Download, NewSpool), Interruption> {
         sleep_until(self.next).await;
-        let spool = NewSpool::begin(source, dir).await?;
+        let spool = NewSpool::begin(settings, source, dir).await?;
         Ok((self.download(source, dir, Purpose::Keys).await?, spool))
     }
 

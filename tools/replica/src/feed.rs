@@ -31,7 +31,8 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 /// The watch of one connection.
 pub(crate) struct Feed<'a> {
     replica: &'a EtcdReplica,
-    source: &'a Source,
+    /// `None` while it applies a spool.
+    source: Option<&'a Source>,
     responses: BoxStream<'a, Result<WatchResponse, Interruption>>,
     /// The revisions that have arrived and are not applied. etcd never splits one between two responses.
     arrived: VecDeque<(i64, Vec<SourceChange>)>,
@@ -40,13 +41,17 @@ pub(crate) struct Feed<'a> {
 
 impl<'a> Feed<'a> {
     /// Applies the revisions of the spool that the replica lacks.
-    pub(crate) async fn drain(replica: &'a EtcdReplica, source: &'a Source, spool: &Spool) -> Result<(), Interruption> {
-        let mut feed =
-            Feed { replica, source, responses: spool.responses(), arrived: VecDeque::new(), arrived_bytes: 0 };
+    pub(crate) async fn drain(replica: &'a EtcdReplica, spool: &Spool) -> Result<(), Interruption> {
+        let responses = spool.responses();
+        let mut feed = Feed { replica, source: None, responses, arrived: VecDeque::new(), arrived_bytes: 0 };
         while let Some(response) = feed.responses.try_next().await? {
             feed.take(Some(response))?;
             while feed.arrived.front().is_some_and(|(revision, _)| *revision <= replica.keyspace.revision().0) {
                 feed.next_revision();
+            }
+            // A download that was cut off has left this spool without its snapshot.
+            if feed.arrived.front().is_some_and(|(revision, _)| *revision > replica.keyspace.revision().next().0) {
+                return Ok(());
             }
             while feed.has_batch() {
                 feed.apply_batch().await?;
@@ -75,7 +80,7 @@ impl<'a> Feed<'a> {
         }
 
         let responses = backlog::watch_all(source, if own.is_empty() { last.next() } else { last });
-        let mut feed = Feed { replica, source, responses, arrived: VecDeque::new(), arrived_bytes: 0 };
+        let mut feed = Feed { replica, source: Some(source), responses, arrived: VecDeque::new(), arrived_bytes: 0 };
         if own.is_empty() {
             replica.check_same_life(source).await?;
             return Ok(feed);
@@ -167,7 +172,11 @@ impl<'a> Feed<'a> {
             (keyspace.server().unconfirmed_leases(batch.iter().flat_map(|(_, changes)| changes)), batch)
         })
         .await;
-        self.replica.copy_leases(self.source, leases?).await?;
+        let leases = leases?;
+        match self.source {
+            Some(source) => self.replica.copy_leases(source, leases).await?,
+            None => self.replica.spooled_leases.lock().extend(leases),
+        }
 
         let keyspace = &self.replica.keyspace;
         let is_behind = self.replica.unconfirmed_for() > DATING_ERROR_MAX;

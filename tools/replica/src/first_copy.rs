@@ -24,7 +24,8 @@ pub(crate) const NO_REPLICA: &str =
 
 /// Refuses the directory of a replica to a server without `--replica-of`, which would be a second store.
 pub fn check_no_replica(store_dir: &Path) -> Result<(), String> {
-    if !Entry::Replica.path(store_dir).exists() {
+    let of_replica = [Entry::Replica, Entry::SourceSnapshotDraft, Entry::SourceSpool];
+    if !of_replica.iter().any(|entry| entry.path(store_dir).exists()) {
         return Ok(());
     }
     Err("it is the directory of a replica; start it with --replica-of, which also serves it while that etcd is gone"
@@ -82,7 +83,7 @@ async fn copy(
     RealFs.create_dir(dir).map_err(|error| Error::io(format!("create {}", dir.display()), &error))?;
     let store_dir = locate(&RealFs, dir);
     remove_draft(&store_dir)?;
-    let (Download { snapshot, path }, spool) = downloads.download_with_spool(&source, &store_dir).await?;
+    let (Download { snapshot, path }, spool) = downloads.download_with_spool(settings, &source, &store_dir).await?;
     // The snapshot stays open, and takes no space once the process ends.
     drop(path);
 

@@ -15,7 +15,6 @@ use crate::interruption::Interruption;
 use crate::replica::{EtcdReplica, Link};
 use crate::replica_file::ReplicaFile;
 use crate::source::Source;
-use crate::spool::Spool;
 
 /// The pause before the next attempt doubles within these bounds.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -25,7 +24,7 @@ const STUCK_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 impl EtcdReplica {
     /// Runs until the replica stops for good, or has fetched a snapshot. `has_copied` says that this start has applied one.
-    pub(crate) async fn follow(self: Arc<Self>, has_copied: bool, mut spool: Option<Spool>) {
+    pub(crate) async fn follow(self: Arc<Self>, has_copied: bool) {
         let mut downloads = DownloadTurns::new(has_copied);
         let mut pause = PAUSE_MIN;
         // A member that is down must not shorten the pauses at the others.
@@ -35,7 +34,7 @@ impl EtcdReplica {
 
         for (index, url) in self.settings.urls.iter().enumerate().cycle() {
             let begun = Instant::now();
-            let Err(interruption) = self.follow_member(url, &mut downloads, &mut spool).await else { return };
+            let Err(interruption) = self.follow_member(url, &mut downloads).await else { return };
             if interruption == Interruption::Ending || self.keyspace.server().barrier().is_err() {
                 return;
             }
@@ -77,24 +76,9 @@ impl EtcdReplica {
     }
 
     /// Succeeds only with a snapshot for the next start.
-    async fn follow_member(
-        self: &Arc<Self>,
-        url: &str,
-        downloads: &mut DownloadTurns,
-        spool: &mut Option<Spool>,
-    ) -> Result<(), Interruption> {
-        let source = self.connect(url).await?;
-        // etcd may have compacted the revisions of the spool, so they precede the checks of the watch.
-        if let Some(kept) = spool {
-            match self.apply_spool(&source, downloads, kept).await {
-                Err(again @ (Interruption::Passing(_) | Interruption::Denied(_) | Interruption::Ending)) => {
-                    return Err(again);
-                }
-                Err(reason) => warn!(%reason, "gives up the changes that it has kept during the copy"),
-                Ok(()) => {}
-            }
-            *spool = None;
-        }
+    async fn follow_member(self: &Arc<Self>, url: &str, downloads: &mut DownloadTurns) -> Result<(), Interruption> {
+        let cluster_id = self.file.lock().cluster_id;
+        let source = Source::connect_to_cluster(&self.settings, url, cluster_id).await?;
 
         let Err(interruption) = self.follow_watch(&source, downloads).await;
         if !matches!(interruption, Interruption::NeedsSnapshot(_)) {
@@ -115,25 +99,6 @@ impl EtcdReplica {
         Ok(())
     }
 
-    async fn apply_spool(
-        &self,
-        source: &Source,
-        downloads: &mut DownloadTurns,
-        spool: &Spool,
-    ) -> Result<(), Interruption> {
-        self.check_same_life(source).await?;
-        let users = self.copy_users(source, downloads, None).await?;
-        let before = self.keyspace.revision();
-        tokio::select! {
-            drained = Feed::drain(self, source, spool) => drained?,
-            Err(interruption) = self.follow_users(source, downloads, users) => return Err(interruption),
-        }
-
-        let revisions = self.keyspace.revision().0 - before.0;
-        info!(revisions, "applied the changes that etcd has made during the copy");
-        Ok(())
-    }
-
     /// Fails if the source was restored since the replica last followed or copied it.
     pub(crate) async fn check_same_life(&self, source: &Source) -> Result<(), Interruption> {
         let earlier_lead = self.file.lock().revision_lead;
@@ -142,24 +107,6 @@ impl EtcdReplica {
 
     fn is_full(&self) -> bool {
         self.keyspace.status().alarms.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace)
-    }
-
-    async fn connect(&self, url: &str) -> Result<Arc<Source>, Interruption> {
-        let source = Source::connect(&self.settings, url).await?;
-        let own = self.file.lock().cluster_id;
-        if source.cluster_id != own {
-            return Err(Interruption::OtherCluster { found: source.cluster_id, own });
-        }
-        Ok(Arc::new(source))
-    }
-
-    pub(crate) async fn connect_to_any(&self) -> Result<Arc<Source>, Interruption> {
-        for url in &self.settings.urls {
-            if let Ok(source) = self.connect(url).await {
-                return Ok(source);
-            }
-        }
-        Err(Interruption::Passing("no member answers".to_owned()))
     }
 
     async fn follow_watch(
@@ -183,6 +130,9 @@ impl EtcdReplica {
         if self.is_full() {
             self.repeat_compaction(source).await?;
         }
+        let spooled_leases = self.spooled_leases.lock().clone();
+        self.copy_leases(source, spooled_leases).await?;
+        self.spooled_leases.lock().clear();
         let revision_lead = source.revision_lead().await?;
         let replica = Arc::clone(self);
         let has_certificate = self.settings.certificate.is_some();

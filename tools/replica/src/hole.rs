@@ -45,7 +45,8 @@ impl EtcdReplica {
         if source.auth_status().await?.enabled {
             self.require_logins().await;
         }
-        let (Download { snapshot, path }, spool) = downloads.download_with_spool(source, &self.dir).await?;
+        let (Download { snapshot, path }, spool) =
+            downloads.download_with_spool(&self.settings, source, &self.dir).await?;
 
         let replica = Arc::clone(self);
         at_low_priority(move || {
@@ -187,9 +188,13 @@ fn largest_record_bytes(snapshot: &SnapshotFile, view: &HistoryView, deleted: &[
 fn deleted_keys(snapshot: &SnapshotFile, view: &HistoryView) -> Result<Vec<Bytes>, Error> {
     let hasher = RandomState::new();
     let mut known = HashSet::new();
+    // A watch from the compacted revision still delivers its deletions, so they stay there.
+    let mut deleted_last = HashSet::new();
     snapshot.each_change(|change| {
         if let ChangeKind::Put { create, .. } = change.kind {
             known.insert((hasher.hash_one(&change.key), create.0));
+        } else if change.at.main == snapshot.info().compacted && change.at.main > view.current() {
+            deleted_last.insert(hasher.hash_one(&change.key));
         }
         Ok(())
     })?;
@@ -201,7 +206,8 @@ fn deleted_keys(snapshot: &SnapshotFile, view: &HistoryView) -> Result<Vec<Bytes
         let found;
         (found, next) = view.scan(&range, view.current(), STEP_KEYS)?;
         for living in found.iter().filter(|found| !found.is_deletion()) {
-            if !known.contains(&(hasher.hash_one(living.key()), living.without_value().create_revision)) {
+            let key = hasher.hash_one(living.key());
+            if !known.contains(&(key, living.without_value().create_revision)) && !deleted_last.contains(&key) {
                 deleted.push(Bytes::copy_from_slice(living.key()));
             }
         }

@@ -22,7 +22,7 @@ use crate::source::{Purpose, Source};
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The same for its leases, and for its users. etcd answers the second question through its Raft log.
 const LEASE_INTERVAL: Duration = Duration::from_secs(10);
-const USER_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const USER_INTERVAL: Duration = Duration::from_secs(5);
 /// A watch that lacks revisions, and delivers none for so long, is given up. One of 500,000 deletions takes seconds.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The questions for TTLs that are under way at the same time.
@@ -32,6 +32,11 @@ const LEASE_TRIES: usize = 10;
 
 /// Whether authentication is on, and the revision of users and roles.
 pub(crate) type AuthState = (bool, u64);
+
+pub(crate) async fn auth_state(source: &Source) -> Result<AuthState, Interruption> {
+    let answer = source.auth_status().await?;
+    Ok((answer.enabled, answer.auth_revision.max(1)))
+}
 
 impl EtcdReplica {
     pub(crate) async fn measure_lag(&self, source: &Source) -> Result<Infallible, Interruption> {
@@ -158,9 +163,8 @@ impl EtcdReplica {
         downloads: &mut DownloadTurns,
         known: Option<AuthState>,
     ) -> Result<AuthState, Interruption> {
-        let answer = source.auth_status().await?;
-        let state = (answer.enabled, answer.auth_revision.max(1));
-        if answer.enabled {
+        let state @ (is_enabled, _) = auth_state(source).await?;
+        if is_enabled {
             self.require_logins().await;
         }
         let own = self.keyspace.server().access();

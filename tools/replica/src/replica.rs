@@ -1,5 +1,6 @@
 //! A running replica: what its tasks share, and its answers to the services.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -14,9 +15,11 @@ use storage::{Error, Keyspace, LARGE_COMMAND_BYTES_MAX, LeaseId, Revision};
 use tokio::sync::{SetOnce, watch};
 use tokio::time::{timeout, timeout_at};
 use tonic::Status;
+use tracing::{info, warn};
 
 use crate::blocking;
 use crate::compaction_hashes::CompactionHashes;
+use crate::feed::Feed;
 use crate::first_copy::NO_REPLICA;
 use crate::hashes::Comparison;
 use crate::polls::POLL_INTERVAL;
@@ -40,6 +43,8 @@ pub struct EtcdReplica {
     pub(crate) lag: Mutex<Lag>,
     /// The source's revision when this start first followed it. The times of the revisions up to there are unknown.
     pub(crate) missed_upto: OnceLock<Revision>,
+    /// The leases of spooled keys, until the source has told their TTLs.
+    pub(crate) spooled_leases: Mutex<BTreeSet<LeaseId>>,
     pub(crate) serving: SetOnce<()>,
     pub(crate) comparison: Mutex<Option<Comparison>>,
     pub(crate) compaction_hashes: Mutex<CompactionHashes>,
@@ -69,7 +74,7 @@ pub(crate) struct Lag {
 }
 
 impl EtcdReplica {
-    /// Applies a snapshot that awaits this start, and begins to follow. It gives the source a moment to answer. The
+    /// Applies a snapshot and a spool that await this start, and begins to follow. It gives the source a moment to answer. The
     /// error is one line.
     pub async fn start(
         settings: &ReplicaSettings,
@@ -87,7 +92,7 @@ impl EtcdReplica {
         let last_change = now.checked_sub(age_of_last_change(keyspace)).unwrap_or(now);
         let link = match &file.stopped {
             Some(reason) => Link::Stopped(reason.clone()),
-            None => Link::Interrupted { since: now, reason: "it is connecting, or catching up".to_owned() },
+            None => Link::Interrupted { since: now, reason: "it is connecting".to_owned() },
         };
         let replica = Arc::new(EtcdReplica {
             settings: settings.clone(),
@@ -97,6 +102,7 @@ impl EtcdReplica {
             link: watch::Sender::new(link),
             lag: Mutex::new(Lag { asked: last_change, took: Duration::ZERO }),
             missed_upto: OnceLock::new(),
+            spooled_leases: Mutex::default(),
             serving: SetOnce::new(),
             comparison: Mutex::default(),
             compaction_hashes: Mutex::default(),
@@ -106,9 +112,23 @@ impl EtcdReplica {
         let spool = Spool::resume(&replica).await.map_err(|error| error.to_string())?;
         let own = Arc::clone(&replica);
         let has_copied = blocking(move || own.apply_snapshot()).await?;
+        if let Some(spool) = spool {
+            let before = keyspace.revision();
+            match Feed::drain(&replica, &spool).await {
+                Ok(()) => {
+                    let revisions = keyspace.revision().0 - before.0;
+                    info!(revisions, "applied the changes that etcd has made during the copy");
+                }
+                Err(reason) => {
+                    warn!(%reason, "cannot apply all changes of the copy's time, and asks etcd for the rest")
+                }
+            }
+        }
+        Spool::remove(dir).await.map_err(|error| error.to_string())?;
+
         if replica.file.lock().stopped.is_none() {
             let mut link = replica.link.subscribe();
-            tokio::spawn(Arc::clone(&replica).follow(has_copied, spool));
+            tokio::spawn(Arc::clone(&replica).follow(has_copied));
             tokio::spawn(Arc::clone(&replica).compare_regularly());
             // Otherwise the first `status` after a sound start would find a problem.
             drop(timeout(FAILOVER_TIMEOUT, link.changed()).await);

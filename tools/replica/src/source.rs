@@ -90,6 +90,18 @@ impl Source {
         Ok(source)
     }
 
+    pub(crate) async fn connect_to_cluster(
+        settings: &ReplicaSettings,
+        url: &str,
+        own: u64,
+    ) -> Result<Arc<Source>, Interruption> {
+        let source = Source::connect(settings, url).await?;
+        if source.cluster_id != own {
+            return Err(Interruption::OtherCluster { found: source.cluster_id, own });
+        }
+        Ok(Arc::new(source))
+    }
+
     async fn call<Q, R>(&self, path: &'static str, request: Q) -> Result<R, Status>
     where
         Q: Message + Clone + 'static,

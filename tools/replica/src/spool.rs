@@ -1,9 +1,10 @@
 //! Keeps the source's watch in a file while a snapshot is fetched and applied.
 //!
 //! A copy takes minutes, and a watch that began behind it would stall etcd (`backlog.rs`). So the watch begins before
-//! the snapshot. The start that opens the copy takes the file over, and goes on filling it until the feed has read it.
+//! the snapshot. The start that opens the copy goes on filling the file, applies it, and then deletes it. That needs no
+//! etcd, because the file may have the only copy of etcd's last writes.
 //!
-//! The file is never synced, and etcd has all that it has. Each frame is a length, a CRC-32 and a `WatchResponse`.
+//! The file is never synced. Each frame is a length, a CRC-32 and a `Frame`.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -12,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -29,13 +31,15 @@ use tracing::info;
 use crate::backlog::{revision_of, watch_all};
 use crate::blocking;
 use crate::interruption::Interruption;
-use crate::polls::POLL_INTERVAL;
+use crate::polls::{AuthState, USER_INTERVAL, auth_state};
 use crate::replica::EtcdReplica;
+use crate::settings::ReplicaSettings;
 use crate::source::{Source, VOLUME_RESERVE, remove_if_present};
 
 const HEADER_BYTES: usize = 8;
 /// The most responses that one write takes.
 const WRITE_RESPONSES: usize = 1024;
+const RECONNECT_PAUSE: Duration = Duration::from_millis(250);
 
 /// The file, and the task that fills it. Dropping it ends the watch.
 pub(crate) struct Spool {
@@ -50,11 +54,23 @@ struct Frames {
     end: AtomicU64,
 }
 
+/// Whole revisions, and the state of the users under which the source has made them.
+#[derive(Clone, PartialEq, Message)]
+struct Frame {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    events: Vec<Bytes>,
+    #[prost(bool, tag = "2")]
+    has_authentication: bool,
+    #[prost(uint64, tag = "3")]
+    users_revision: u64,
+}
+
 /// Where the next watch begins.
 struct Tail {
     from: Revision,
     /// The events of that revision that the file has. The source must have the same, or it has another history.
     known: VecDeque<Bytes>,
+    users: AuthState,
 }
 
 /// The spool of a copy that is under way. Dropping it deletes the file, which may have Secrets.
@@ -65,15 +81,20 @@ pub(crate) struct NewSpool {
 
 impl NewSpool {
     /// Begins behind the source's current revision.
-    pub(crate) async fn begin(source: &Arc<Source>, dir: &Path) -> Result<NewSpool, Interruption> {
-        let tail = Tail { from: source.revision().await?.next(), known: VecDeque::new() };
+    pub(crate) async fn begin(
+        settings: &ReplicaSettings,
+        source: &Arc<Source>,
+        dir: &Path,
+    ) -> Result<NewSpool, Interruption> {
+        let users = auth_state(source).await?;
+        let tail = Tail { from: source.revision().await?.next(), known: VecDeque::new(), users };
         let path = Entry::SourceSpool.path(dir);
         remove_if_present(&path)?;
         let file = RealFs.open(&path, OpenMode::CreateNew).map_err(|error| failure(dir, &error))?;
         let path = TempPath::try_from_path(&path).map_err(|error| failure(dir, &error))?;
 
         let frames = Frames { dir: dir.to_owned(), file, end: AtomicU64::new(0) };
-        Ok(NewSpool { _spool: Spool::fill(frames, tail, std::future::ready(Ok(Arc::clone(source)))), path })
+        Ok(NewSpool { _spool: Spool::fill(frames, tail, settings, source.cluster_id, Some(Arc::clone(source))), path })
     }
 
     /// Ends the watch, and leaves the file for `Spool::resume`.
@@ -83,36 +104,58 @@ impl NewSpool {
 }
 
 impl Spool {
-    /// Takes over the file that a copy has left, and removes its name. `None` if there is none, or it has no revision.
-    pub(crate) async fn resume(replica: &Arc<EtcdReplica>) -> Result<Option<Spool>, Error> {
+    /// Takes over the file that a copy has left. `None` if there is none, or it has no revision.
+    pub(crate) async fn resume(replica: &EtcdReplica) -> Result<Option<Spool>, Error> {
         let dir = replica.dir.clone();
-        let Some((frames, tail)) = blocking(move || Frames::take(&dir)).await? else { return Ok(None) };
+        let cluster_id = replica.file.lock().cluster_id;
+        let opened = blocking(move || Frames::open(&dir)).await?;
+        Ok(opened.map(|(frames, tail)| Spool::fill(frames, tail, &replica.settings, cluster_id, None)))
+    }
 
-        let replica = Arc::clone(replica);
-        Ok(Some(Spool::fill(frames, tail, async move { replica.connect_to_any().await })))
+    /// Deletes the file, if there is one.
+    pub(crate) async fn remove(dir: &Path) -> Result<(), Error> {
+        let path = Entry::SourceSpool.path(dir);
+        blocking(move || remove_if_present(&path)).await
     }
 
     fn fill(
         frames: Frames,
-        tail: Tail,
-        source: impl Future<Output = Result<Arc<Source>, Interruption>> + Send + 'static,
+        mut tail: Tail,
+        settings: &ReplicaSettings,
+        cluster_id: u64,
+        mut connected: Option<Arc<Source>>,
     ) -> Spool {
         let frames = Arc::new(frames);
         let own = Arc::clone(&frames);
+        let settings = settings.clone();
         let mut filling = JoinSet::new();
         filling.spawn(async move {
-            let Err(reason) = async { own.append_watches(&*source.await?, tail).await }.await;
-            info!(%reason, "no longer keeps etcd's changes during the copy, and catches up on them afterwards");
+            for url in settings.urls.iter().cycle() {
+                let attempt = async {
+                    let source = match connected.take() {
+                        Some(source) => source,
+                        None => Source::connect_to_cluster(&settings, url, cluster_id).await?,
+                    };
+                    own.append_while_users_stay(&source, &mut tail).await
+                };
+                let Err(reason) = attempt.await;
+                // Only known events can show that the next connection has the same history.
+                if !matches!(reason, Interruption::Passing(_)) || tail.known.is_empty() {
+                    info!(%reason, "no longer keeps etcd's changes during the copy, and catches up on them afterwards");
+                    return;
+                }
+                sleep(RECONNECT_PAUSE).await;
+            }
         });
         Spool { frames, _filling: filling }
     }
 
-    /// The responses in order. The stream ends once it has reached the watch.
+    /// The frames in order. The stream ends once it has reached the watch.
     pub(crate) fn responses(&self) -> BoxStream<'static, Result<WatchResponse, Interruption>> {
         let next = async |(frames, offset): (Arc<Frames>, u64)| {
             let own = Arc::clone(&frames);
-            let frame = blocking(move || own.read(offset)).await?;
-            Ok(frame.map(|(response, end)| (response, (frames, end))))
+            let Some((Frame { events, .. }, end)) = blocking(move || own.read(offset)).await? else { return Ok(None) };
+            Ok(Some((WatchResponse { events, ..Default::default() }, (frames, end))))
         };
         stream::try_unfold((Arc::clone(&self.frames), 0), next).boxed()
     }
@@ -120,35 +163,57 @@ impl Spool {
 
 impl Frames {
     /// The frames up to the first that is not whole.
-    fn take(dir: &Path) -> Result<Option<(Frames, Tail)>, Error> {
+    fn open(dir: &Path) -> Result<Option<(Frames, Tail)>, Error> {
         let path = Entry::SourceSpool.path(dir);
         let file = match RealFs.open(&path, OpenMode::ReadWrite) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened.map_err(|error| failure(dir, &error))?,
         };
-        remove_if_present(&path)?;
 
         let len = file.len().map_err(|error| failure(dir, &error))?;
         let frames = Frames { dir: dir.to_owned(), file, end: AtomicU64::new(len) };
         let mut whole = 0;
         let mut tail = None;
-        while let Ok(Some((response, end))) = frames.read(whole)
-            && let Some(after) = Tail::of(&response)
+        while let Ok(Some((frame, end))) = frames.read(whole)
+            && let Some(after) = Tail::of(&frame)
         {
             whole = end;
             tail = Some(after);
         }
+        // A later start must not find an old frame behind the new ones.
+        frames.file.set_len(whole).map_err(|error| failure(dir, &error))?;
         frames.end.store(whole, Ordering::Release);
         Ok(tail.map(|tail| (frames, tail)))
     }
 
-    /// A member that is busy with the snapshot may be late with an answer, or lose its leader for a moment.
-    async fn append_watches(self: &Arc<Self>, source: &Source, mut tail: Tail) -> Result<Infallible, Interruption> {
-        loop {
-            match self.append_watch(source, &mut tail).await {
-                Err(Interruption::Passing(_)) => sleep(POLL_INTERVAL).await,
-                ended => return ended,
+    /// The copy has the users of its snapshot, which must not guard the changes that follow a change of users.
+    async fn append_while_users_stay(
+        self: &Arc<Self>,
+        source: &Source,
+        tail: &mut Tail,
+    ) -> Result<Infallible, Interruption> {
+        let users = tail.users;
+        let check = async || {
+            if auth_state(source).await? == users {
+                return Ok(());
             }
+            Err(Interruption::Stuck("its users have changed".to_owned()))
+        };
+        // A late answer must not end the watch, which may be in the middle of a write.
+        let poll = async {
+            loop {
+                sleep(USER_INTERVAL).await;
+                match check().await {
+                    Ok(()) | Err(Interruption::Passing(_)) => {}
+                    Err(lasting) => return Err(lasting),
+                }
+            }
+        };
+
+        check().await?;
+        tokio::select! {
+            ended = self.append_watch(source, tail) => ended,
+            ended = poll => ended,
         }
     }
 
@@ -156,7 +221,8 @@ impl Frames {
         let mut known = tail.known.clone();
         let mut arrivals = pin!(watch_all(source, tail.from).ready_chunks(WRITE_RESPONSES));
         loop {
-            let mut frame = WatchResponse::default();
+            let (has_authentication, users_revision) = tail.users;
+            let mut frame = Frame { events: Vec::new(), has_authentication, users_revision };
             for response in arrivals.next().await.ok_or_else(Interruption::watch_ended)? {
                 for event in response?.events {
                     match known.pop_front() {
@@ -175,8 +241,8 @@ impl Frames {
         }
     }
 
-    fn append(&self, response: &WatchResponse) -> Result<(), Error> {
-        let body = response.encode_to_vec();
+    fn append(&self, frame: &Frame) -> Result<(), Error> {
+        let body = frame.encode_to_vec();
         let failed = |error| failure(&self.dir, &error);
         let len = u32::try_from(body.len()).map_err(io::Error::other).map_err(failed)?;
         let offset = self.end.load(Ordering::Acquire);
@@ -191,8 +257,8 @@ impl Frames {
         Ok(())
     }
 
-    /// The response at this offset, and its end. `None` at the end of the file.
-    fn read(&self, offset: u64) -> Result<Option<(WatchResponse, u64)>, Error> {
+    /// The frame at this offset, and its end. `None` at the end of the file.
+    fn read(&self, offset: u64) -> Result<Option<(Frame, u64)>, Error> {
         let failed = |error| failure(&self.dir, &error);
         let limit = self.end.load(Ordering::Acquire);
         if offset == limit {
@@ -213,17 +279,18 @@ impl Frames {
         if crc32fast::hash(&body) != crc {
             return Err(failed(io::Error::other("a checksum differs")));
         }
-        let response = WatchResponse::decode(Bytes::from(body)).map_err(io::Error::other).map_err(failed)?;
-        Ok(Some((response, end)))
+        let frame = Frame::decode(Bytes::from(body)).map_err(io::Error::other).map_err(failed)?;
+        Ok(Some((frame, end)))
     }
 }
 
 impl Tail {
     /// The last revision of a frame; `None` if it has none.
-    fn of(frame: &WatchResponse) -> Option<Tail> {
+    fn of(frame: &Frame) -> Option<Tail> {
         let last = revision_of(frame.events.last()?).ok()?;
         let first = frame.events.partition_point(|event| revision_of(event).is_ok_and(|revision| revision < last));
-        Some(Tail { from: Revision(last), known: frame.events.iter().skip(first).cloned().collect() })
+        let known = frame.events.iter().skip(first).cloned().collect();
+        Some(Tail { from: Revision(last), known, users: (frame.has_authentication, frame.users_revision) })
     }
 }
 
@@ -245,14 +312,12 @@ mod tests {
         let frames = Frames { dir: dir.path().to_owned(), file, end: AtomicU64::new(0) };
         for mod_revision in 1..=3 {
             let event = Event { kv: Some(KeyValue { mod_revision, ..Default::default() }), ..Default::default() };
-            frames.append(&WatchResponse { events: vec![event.encode_to_vec().into()], ..Default::default() }).unwrap();
+            frames.append(&Frame { events: vec![event.encode_to_vec().into()], ..Default::default() }).unwrap();
         }
         let whole = std::fs::read(&path).unwrap();
         let last_of = |bytes: &[u8]| {
             std::fs::write(&path, bytes).unwrap();
-            let taken = Frames::take(dir.path()).unwrap();
-            assert!(!path.exists());
-            taken.map_or(0, |(_, tail)| usize::try_from(tail.from.0).unwrap())
+            Frames::open(dir.path()).unwrap().map_or(0, |(_, tail)| usize::try_from(tail.from.0).unwrap())
         };
 
         assert_eq!(last_of(&whole), 3);
