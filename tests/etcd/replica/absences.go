@@ -37,13 +37,14 @@ func (t *trial) writeMany(revisions int64) {
 	writers.Wait()
 }
 
-// whileWriting has etcd make revisions all through `work`.
+// whileWriting has etcd make revisions with new leases all through `work`.
 func (t *trial) whileWriting(work func()) {
 	var isDone atomic.Bool
 	var writer sync.WaitGroup
 	writer.Go(func() {
-		for !isDone.Load() {
-			_, _ = t.members[0].Put(t.ctx, &pb.PutRequest{Key: []byte("meanwhile")})
+		for n := 0; !isDone.Load(); n++ {
+			lease, _ := t.members[0].LeaseGrant(t.ctx, &pb.LeaseGrantRequest{TTL: 1000})
+			_, _ = t.members[0].Put(t.ctx, &pb.PutRequest{Key: fmt.Append(nil, "meanwhile/", n), Lease: lease.GetID()})
 		}
 	})
 	defer writer.Wait()
@@ -76,6 +77,8 @@ func catchesUpAfterAbsences(t *trial) {
 		holds(t.countInLog(spooled) == 1+snapshots, "a copy has kept no changes")
 	}
 
+	t.patience = leasePatience
+	t.awaitLeases(t.storedLeases)
 	events, holes := t.compareEvents(ofEtcd, t.record(from, t.replica), t.compareStores())
 	holds(events > shortAbsence+longAbsence && holes == 0, "%d events have arrived, with %d holes", events, holes)
 }

@@ -175,7 +175,7 @@ impl<'a> Feed<'a> {
         let leases = leases?;
         match self.source {
             Some(source) => self.replica.copy_leases(source, leases).await?,
-            None => self.replica.spooled_leases.lock().extend(leases),
+            None => self.replica.add_provisional_leases(leases).await?,
         }
 
         let keyspace = &self.replica.keyspace;

@@ -24,8 +24,9 @@ pub(crate) const NO_REPLICA: &str =
 
 /// Refuses the directory of a replica to a server without `--replica-of`, which would be a second store.
 pub fn check_no_replica(store_dir: &Path) -> Result<(), String> {
-    let of_replica = [Entry::Replica, Entry::SourceSnapshotDraft, Entry::SourceSpool];
-    if !of_replica.iter().any(|entry| entry.path(store_dir).exists()) {
+    let has = |entry: Entry| entry.path(store_dir).exists();
+    let has_begun_copy = !has(Entry::Identity) && (has(Entry::SourceSnapshotDraft) || has(Entry::SourceSpool));
+    if !has(Entry::Replica) && !has_begun_copy {
         return Ok(());
     }
     Err("it is the directory of a replica; start it with --replica-of, which also serves it while that etcd is gone"

@@ -130,9 +130,7 @@ impl EtcdReplica {
         if self.is_full() {
             self.repeat_compaction(source).await?;
         }
-        let spooled_leases = self.spooled_leases.lock().clone();
-        self.copy_leases(source, spooled_leases).await?;
-        self.spooled_leases.lock().clear();
+        self.confirm_provisional_leases(source).await?;
         let revision_lead = source.revision_lead().await?;
         let replica = Arc::clone(self);
         let has_certificate = self.settings.certificate.is_some();

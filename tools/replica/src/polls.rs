@@ -17,6 +17,7 @@ use crate::downloads::DownloadTurns;
 use crate::interruption::Interruption;
 use crate::replica::{EtcdReplica, Lag};
 use crate::source::{Purpose, Source};
+use crate::spool::Spool;
 
 /// How often the source is asked for its revision and its compacted revision.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,6 +31,9 @@ const LEASES_AT_ONCE: usize = 32;
 /// A busy etcd refuses that question after a second. A new connection would make it read the backlog again.
 const LEASE_TRIES: usize = 10;
 
+/// The TTL of a spooled key's lease until the source tells the true one, in seconds. Few clients choose this number.
+const PROVISIONAL_TTL: i64 = 61;
+
 /// Whether authentication is on, and the revision of users and roles.
 pub(crate) type AuthState = (bool, u64);
 
@@ -40,6 +44,7 @@ pub(crate) async fn auth_state(source: &Source) -> Result<AuthState, Interruptio
 
 impl EtcdReplica {
     pub(crate) async fn measure_lag(&self, source: &Source) -> Result<Infallible, Interruption> {
+        let mut has_caught_up = false;
         loop {
             let asked = Instant::now();
             let own = self.keyspace.revision();
@@ -56,6 +61,10 @@ impl EtcdReplica {
                 timeout(STALL_TIMEOUT, self.keyspace.server().reach(own.next())).await.map_err(silent)?;
             }
             *self.lag.lock() = Lag { asked, took: asked.elapsed() };
+            if !std::mem::replace(&mut has_caught_up, true) {
+                // A spool that the start could not apply has become needless.
+                Spool::remove(&self.dir).await?;
+            }
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -105,6 +114,20 @@ impl EtcdReplica {
             }
             sleep(LEASE_INTERVAL).await;
         }
+    }
+
+    pub(crate) async fn add_provisional_leases(&self, ids: BTreeSet<LeaseId>) -> Result<(), Error> {
+        let new = Vec::from_iter(ids.into_iter().map(|id| (id, PROVISIONAL_TTL)));
+        if !new.is_empty() {
+            self.keyspace.server().replicate(SourceRecord::Leases(new, Vec::new())).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn confirm_provisional_leases(&self, source: &Source) -> Result<(), Interruption> {
+        let ttls = self.keyspace.server().lease_ttls();
+        let provisional = ttls.into_iter().filter(|(_, ttl)| *ttl == PROVISIONAL_TTL).map(|(id, _)| id);
+        self.copy_leases(source, provisional.collect()).await
     }
 
     /// Copies those of these leases that the source still has, with their TTLs.

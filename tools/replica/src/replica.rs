@@ -1,6 +1,5 @@
 //! A running replica: what its tasks share, and its answers to the services.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -43,8 +42,6 @@ pub struct EtcdReplica {
     pub(crate) lag: Mutex<Lag>,
     /// The source's revision when this start first followed it. The times of the revisions up to there are unknown.
     pub(crate) missed_upto: OnceLock<Revision>,
-    /// The leases of spooled keys, until the source has told their TTLs.
-    pub(crate) spooled_leases: Mutex<BTreeSet<LeaseId>>,
     pub(crate) serving: SetOnce<()>,
     pub(crate) comparison: Mutex<Option<Comparison>>,
     pub(crate) compaction_hashes: Mutex<CompactionHashes>,
@@ -102,7 +99,6 @@ impl EtcdReplica {
             link: watch::Sender::new(link),
             lag: Mutex::new(Lag { asked: last_change, took: Duration::ZERO }),
             missed_upto: OnceLock::new(),
-            spooled_leases: Mutex::default(),
             serving: SetOnce::new(),
             comparison: Mutex::default(),
             compaction_hashes: Mutex::default(),
@@ -112,19 +108,7 @@ impl EtcdReplica {
         let spool = Spool::resume(&replica).await.map_err(|error| error.to_string())?;
         let own = Arc::clone(&replica);
         let has_copied = blocking(move || own.apply_snapshot()).await?;
-        if let Some(spool) = spool {
-            let before = keyspace.revision();
-            match Feed::drain(&replica, &spool).await {
-                Ok(()) => {
-                    let revisions = keyspace.revision().0 - before.0;
-                    info!(revisions, "applied the changes that etcd has made during the copy");
-                }
-                Err(reason) => {
-                    warn!(%reason, "cannot apply all changes of the copy's time, and asks etcd for the rest")
-                }
-            }
-        }
-        Spool::remove(dir).await.map_err(|error| error.to_string())?;
+        replica.apply_spool(spool).await.map_err(|error| error.to_string())?;
 
         if replica.file.lock().stopped.is_none() {
             let mut link = replica.link.subscribe();
@@ -134,6 +118,20 @@ impl EtcdReplica {
             drop(timeout(FAILOVER_TIMEOUT, link.changed()).await);
         }
         Ok(replica)
+    }
+
+    /// Deletes the file, unless it may have changes that neither the replica nor etcd has.
+    async fn apply_spool(&self, spool: Option<Spool>) -> Result<(), Error> {
+        if let Some(spool) = spool {
+            let before = self.keyspace.revision();
+            if let Err(reason) = Feed::drain(self, &spool).await {
+                warn!(%reason, "cannot apply all changes that etcd has made during the copy, and keeps their file");
+                return Ok(());
+            }
+            let revisions = self.keyspace.revision().0 - before.0;
+            info!(revisions, "applied the changes that etcd has made during the copy");
+        }
+        Spool::remove(&self.dir).await
     }
 
     /// Tells the replica that the server's start has ended.

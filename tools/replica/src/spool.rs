@@ -9,11 +9,12 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -33,6 +34,7 @@ use crate::blocking;
 use crate::interruption::Interruption;
 use crate::polls::{AuthState, USER_INTERVAL, auth_state};
 use crate::replica::EtcdReplica;
+use crate::replica_file::ReplicaFile;
 use crate::settings::ReplicaSettings;
 use crate::source::{Source, VOLUME_RESERVE, remove_if_present};
 
@@ -73,6 +75,21 @@ struct Tail {
     users: AuthState,
 }
 
+/// The etcd that a new connection must reach: the same cluster, and not restored since.
+struct Origin {
+    settings: ReplicaSettings,
+    cluster_id: u64,
+    revision_lead: i64,
+}
+
+impl Origin {
+    async fn connect(&self, url: &str) -> Result<Arc<Source>, Interruption> {
+        let source = Source::connect_to_cluster(&self.settings, url, self.cluster_id).await?;
+        source.check_same_life(self.revision_lead).await?;
+        Ok(source)
+    }
+}
+
 /// The spool of a copy that is under way. Dropping it deletes the file, which may have Secrets.
 pub(crate) struct NewSpool {
     _spool: Spool,
@@ -86,6 +103,8 @@ impl NewSpool {
         source: &Arc<Source>,
         dir: &Path,
     ) -> Result<NewSpool, Interruption> {
+        let revision_lead = source.revision_lead().await?;
+        let origin = Origin { settings: settings.clone(), cluster_id: source.cluster_id, revision_lead };
         let users = auth_state(source).await?;
         let tail = Tail { from: source.revision().await?.next(), known: VecDeque::new(), users };
         let path = Entry::SourceSpool.path(dir);
@@ -94,7 +113,7 @@ impl NewSpool {
         let path = TempPath::try_from_path(&path).map_err(|error| failure(dir, &error))?;
 
         let frames = Frames { dir: dir.to_owned(), file, end: AtomicU64::new(0) };
-        Ok(NewSpool { _spool: Spool::fill(frames, tail, settings, source.cluster_id, Some(Arc::clone(source))), path })
+        Ok(NewSpool { _spool: Spool::fill(frames, tail, origin, Some(Arc::clone(source))), path })
     }
 
     /// Ends the watch, and leaves the file for `Spool::resume`.
@@ -107,9 +126,10 @@ impl Spool {
     /// Takes over the file that a copy has left. `None` if there is none, or it has no revision.
     pub(crate) async fn resume(replica: &EtcdReplica) -> Result<Option<Spool>, Error> {
         let dir = replica.dir.clone();
-        let cluster_id = replica.file.lock().cluster_id;
+        let ReplicaFile { cluster_id, revision_lead, .. } = *replica.file.lock();
+        let origin = Origin { settings: replica.settings.clone(), cluster_id, revision_lead };
         let opened = blocking(move || Frames::open(&dir)).await?;
-        Ok(opened.map(|(frames, tail)| Spool::fill(frames, tail, &replica.settings, cluster_id, None)))
+        Ok(opened.map(|(frames, tail)| Spool::fill(frames, tail, origin, None)))
     }
 
     /// Deletes the file, if there is one.
@@ -118,29 +138,21 @@ impl Spool {
         blocking(move || remove_if_present(&path)).await
     }
 
-    fn fill(
-        frames: Frames,
-        mut tail: Tail,
-        settings: &ReplicaSettings,
-        cluster_id: u64,
-        mut connected: Option<Arc<Source>>,
-    ) -> Spool {
+    fn fill(frames: Frames, mut tail: Tail, origin: Origin, mut connected: Option<Arc<Source>>) -> Spool {
         let frames = Arc::new(frames);
         let own = Arc::clone(&frames);
-        let settings = settings.clone();
         let mut filling = JoinSet::new();
         filling.spawn(async move {
-            for url in settings.urls.iter().cycle() {
+            for url in origin.settings.urls.iter().cycle() {
                 let attempt = async {
                     let source = match connected.take() {
                         Some(source) => source,
-                        None => Source::connect_to_cluster(&settings, url, cluster_id).await?,
+                        None => origin.connect(url).await?,
                     };
-                    own.append_while_users_stay(&source, &mut tail).await
+                    own.append_watch(&source, &mut tail).await
                 };
                 let Err(reason) = attempt.await;
-                // Only known events can show that the next connection has the same history.
-                if !matches!(reason, Interruption::Passing(_)) || tail.known.is_empty() {
+                if !matches!(reason, Interruption::Passing(_)) {
                     info!(%reason, "no longer keeps etcd's changes during the copy, and catches up on them afterwards");
                     return;
                 }
@@ -150,14 +162,24 @@ impl Spool {
         Spool { frames, _filling: filling }
     }
 
-    /// The frames in order. The stream ends once it has reached the watch.
+    /// The frames in order, in passes up to the file's end. The stream ends once the passes no longer get shorter.
     pub(crate) fn responses(&self) -> BoxStream<'static, Result<WatchResponse, Interruption>> {
-        let next = async |(frames, offset): (Arc<Frames>, u64)| {
+        let next = async |(frames, mut offset, mut pass): (Arc<Frames>, u64, Range<u64>)| {
+            if offset == pass.end {
+                let end = frames.end.load(Ordering::Acquire);
+                if end - offset >= pass.end - pass.start {
+                    return Ok(None);
+                }
+                pass = offset..end;
+            }
+
             let own = Arc::clone(&frames);
             let Some((Frame { events, .. }, end)) = blocking(move || own.read(offset)).await? else { return Ok(None) };
-            Ok(Some((WatchResponse { events, ..Default::default() }, (frames, end))))
+            offset = end;
+            Ok(Some((WatchResponse { events, ..Default::default() }, (frames, offset, pass))))
         };
-        stream::try_unfold((Arc::clone(&self.frames), 0), next).boxed()
+        let first_pass = 0..self.frames.end.load(Ordering::Acquire);
+        stream::try_unfold((Arc::clone(&self.frames), 0, first_pass), next).boxed()
     }
 }
 
@@ -186,39 +208,9 @@ impl Frames {
         Ok(tail.map(|tail| (frames, tail)))
     }
 
-    /// The copy has the users of its snapshot, which must not guard the changes that follow a change of users.
-    async fn append_while_users_stay(
-        self: &Arc<Self>,
-        source: &Source,
-        tail: &mut Tail,
-    ) -> Result<Infallible, Interruption> {
-        let users = tail.users;
-        let check = async || {
-            if auth_state(source).await? == users {
-                return Ok(());
-            }
-            Err(Interruption::Stuck("its users have changed".to_owned()))
-        };
-        // A late answer must not end the watch, which may be in the middle of a write.
-        let poll = async {
-            loop {
-                sleep(USER_INTERVAL).await;
-                match check().await {
-                    Ok(()) | Err(Interruption::Passing(_)) => {}
-                    Err(lasting) => return Err(lasting),
-                }
-            }
-        };
-
-        check().await?;
-        tokio::select! {
-            ended = self.append_watch(source, tail) => ended,
-            ended = poll => ended,
-        }
-    }
-
     async fn append_watch(self: &Arc<Self>, source: &Source, tail: &mut Tail) -> Result<Infallible, Interruption> {
         let mut known = tail.known.clone();
+        let mut users_checked: Option<Instant> = None;
         let mut arrivals = pin!(watch_all(source, tail.from).ready_chunks(WRITE_RESPONSES));
         loop {
             let (has_authentication, users_revision) = tail.users;
@@ -233,6 +225,13 @@ impl Frames {
                 }
             }
 
+            // The copy has the users of its snapshot, which must not guard the changes that follow a change of users.
+            if users_checked.is_none_or(|checked| checked.elapsed() >= USER_INTERVAL) {
+                users_checked = Some(Instant::now());
+                if auth_state(source).await? != tail.users {
+                    return Err(Interruption::Stuck("its users have changed".to_owned()));
+                }
+            }
             if let Some(after) = Tail::of(&frame) {
                 let frames = Arc::clone(self);
                 blocking(move || frames.append(&frame)).await?;
