@@ -298,6 +298,7 @@ fn failure(dir: &Path, error: &io::Error) -> Error {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test may panic")]
 mod tests {
     use rpc_wire::pb::mvccpb::{Event, KeyValue};
 
