@@ -59,7 +59,10 @@ func (t *trial) countInLog(pattern string) int {
 func catchesUpAfterAbsences(t *trial) {
 	const spooled = `during the copy.* revisions=[1-9]`
 	t.startEtcd()
-	t.writeMany(1000)
+	// A copy must take seconds, or etcd might make no revision during it.
+	for n := range 100 {
+		t.put(fmt.Sprint("large/", n), noise(n, 1<<20), 0)
+	}
 	t.whileWriting(func() {
 		t.spawnReplica()
 		t.revision(t.replica)
