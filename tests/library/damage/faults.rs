@@ -144,7 +144,11 @@ impl Fault {
             }
             Harm::Missing => disk.remove(&self.path),
         };
-        done.unwrap();
+        match done {
+            // A running store has deleted the file since it was found.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            done => done.unwrap(),
+        }
     }
 
     /// The file's path without its digits.
