@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
@@ -58,6 +59,8 @@ func (t *trial) countInLog(pattern string) int {
 
 func catchesUpAfterAbsences(t *trial) {
 	const spooled = `during the copy.* revisions=[1-9]`
+	// A copy has the lowest priority, so it waits for whatever else the machine runs.
+	t.patience = 5 * time.Minute
 	t.startEtcd()
 	// A copy must take seconds, or etcd might make no revision during it.
 	for n := range 100 {
@@ -80,7 +83,6 @@ func catchesUpAfterAbsences(t *trial) {
 		holds(t.countInLog(spooled) == 1+snapshots, "a copy has kept no changes")
 	}
 
-	t.patience = leasePatience
 	t.awaitLeases(t.storedLeases)
 	events, holes := t.compareEvents(ofEtcd, t.record(from, t.replica), t.compareStores())
 	holds(events > shortAbsence+longAbsence && holes == 0, "%d events have arrived, with %d holes", events, holes)
