@@ -107,6 +107,14 @@ impl Incremental {
         })
     }
 
+    /// True if the revision lies in an undated stretch.
+    pub(crate) fn is_undated(&self, revision: Revision) -> bool {
+        // The last mark up to it may be the one that ends the stretch.
+        let mark = self.marks.iter().rfind(|(_, marked)| *marked <= revision);
+        let stretch = mark.and_then(|(time_ms, _)| self.undated_at(time_ms.saturating_sub(1)));
+        stretch.is_some_and(|(_, last)| revision <= last)
+    }
+
     /// The newest revision that was certainly reached at a time before the end of the incremental. It may lack the
     /// changes of the last second, as in the kept history.
     pub(crate) fn reached_at(&self, time_ms: u64) -> Revision {

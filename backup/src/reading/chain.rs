@@ -16,6 +16,8 @@ use crate::format::timeline::RevisionTag;
 #[derive(Clone, Debug)]
 pub(super) struct Chain {
     pub(super) end: Point,
+    /// The time of `end` is only that at which the store has learned of its revision.
+    pub(super) is_undated: bool,
     tag: RevisionTag,
     pub(super) leases: LeaseTtls,
     /// The leases that a key may still name, although `leases` lacks them.
@@ -29,6 +31,7 @@ impl Chain {
     pub(super) fn of_full_snapshot(name: &ObjectName, snapshot: &SnapshotFile) -> Chain {
         Chain {
             end: name.end,
+            is_undated: false,
             tag: name.tag,
             leases: snapshot.leases().iter().map(|lease| (lease.id, lease.ttl)).collect(),
             other_leases: LeaseTtls::new(),
@@ -77,6 +80,7 @@ impl Chain {
         }
         if last > reached {
             self.tag = incremental.tag_of(last);
+            self.is_undated = !is_whole && incremental.is_undated(last);
         }
         let is_taken = |revision: Revision| reached < revision && revision <= last;
         incremental.changes.retain(|change| is_taken(change.at.main));

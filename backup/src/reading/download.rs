@@ -180,7 +180,10 @@ impl Reader<'_> {
             None => {}
         }
 
-        let Joining { notes, snapshot, chain, spool, spooled_lens, .. } = joining;
+        let Joining { mut notes, snapshot, chain, spool, spooled_lens, .. } = joining;
+        if chain.is_undated {
+            notes.push(format!("revision {} is undated, so it may be from another time", chain.end.revision));
+        }
         let spool = spool.finish().map_err(|error| self.scratch_failure(&error))?;
         let has_later = route.goal != Moment::Newest;
         Ok(Download { timeline: route.timeline.id, notes, has_later, snapshot, chain, spool, spooled_lens })

@@ -74,6 +74,7 @@ pub struct Import {
     digest: Digest,
     report: ImportReport,
     expected_keys: Option<u64>,
+    is_replica: bool,
     finished: bool,
 }
 
@@ -109,6 +110,7 @@ impl Import {
             digest: Digest::default(),
             report: ImportReport::default(),
             expected_keys: None,
+            is_replica: false,
             finished: false,
         })
     }
@@ -169,6 +171,7 @@ impl Import {
 
     /// Makes the directory a replica's, which takes no writes but those of its source. It gets the file `replica`.
     pub(crate) fn make_replica(&mut self, replica_file: &[u8]) -> Result<(), Error> {
+        self.is_replica = true;
         let path = Entry::Replica.path(self.directory.path());
         let written = write_atomic(self.environment.fs.as_ref(), &path, replica_file);
         written.map_err(|error| Error::io(format!("write {}", path.display()), &error))?;
@@ -226,6 +229,10 @@ impl Import {
             return Err(wrong(format!("{} keys live at the end, {expected} are expected", self.report.keys)));
         }
         if revision > Revision::FIRST {
+            if self.is_replica && self.last_mark.is_none() {
+                // The source has made this revision at an unknown time, so it is undated (`mvcc/read/times.rs`).
+                self.memtable.marks.extend([3, 2].map(|before_ms| (now_ms.saturating_sub(before_ms), revision)));
+            }
             self.memtable.marks.insert(now_ms, revision);
         }
         self.digest = self.digest.chain(&numbers(&[revision.0, self.compacted.0]));

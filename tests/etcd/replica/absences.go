@@ -46,6 +46,8 @@ func (t *trial) whileWriting(work func()) {
 		for n := 0; !isDone.Load(); n++ {
 			lease, _ := t.members[0].LeaseGrant(t.ctx, &pb.LeaseGrantRequest{TTL: 1000})
 			_, _ = t.members[0].Put(t.ctx, &pb.PutRequest{Key: fmt.Append(nil, "meanwhile/", n), Lease: lease.GetID()})
+			// Without a pause, this writer would take the cores from the copy.
+			time.Sleep(10 * time.Millisecond)
 		}
 	})
 	defer writer.Wait()
@@ -59,8 +61,6 @@ func (t *trial) countInLog(pattern string) int {
 
 func catchesUpAfterAbsences(t *trial) {
 	const spooled = `during the copy.* revisions=[1-9]`
-	// A copy has the lowest priority, so it waits for whatever else the machine runs.
-	t.patience = 5 * time.Minute
 	t.startEtcd()
 	// A copy must take seconds, or etcd might make no revision during it.
 	for n := range 100 {

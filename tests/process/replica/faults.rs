@@ -121,6 +121,47 @@ async fn a_deletion_at_the_end_of_a_hole_keeps_its_revision() {
     assert!(listing.lines().any(|line| line.contains("deleted") && line.contains(r#""revision":5,"#)), "{listing}");
 }
 
+#[tokio::test]
+async fn a_watch_from_the_end_of_a_hole_has_the_deletions_of_keys_that_the_replica_never_had() {
+    let (source, _) = source().await;
+    let mut replica = replica_of(&source).await;
+    run_all(&source, &["put k/again 1", "del k/again", "put k/old 1"]);
+    check_equal(&source, &replica).await;
+    replica.kill();
+    run_all(&source, &["put k/again 2", "put k/brief 1", "del k/ --prefix", "compact 7"]);
+    replica.start_again().await;
+    check_equal(&source, &replica).await;
+
+    let from_end = etcd_client::WatchOptions::new().with_prefix().with_start_revision(7);
+    let mut watch = connect(&replica).await.watch("k/", Some(from_end)).await.unwrap();
+    let mut deleted = Vec::new();
+    while deleted.is_empty() {
+        let response = watch.message().await.unwrap().unwrap();
+        deleted.extend(response.events().iter().map(|event| event.kv().unwrap().key_str().unwrap().to_owned()));
+    }
+    assert_eq!(deleted, ["k/again", "k/brief", "k/old"]);
+
+    replica.client_command("history --prefix k/").run().check(0, "k/brief");
+    replica.client_command("undo k/old --yes").run().check(0, "wrote 1 key");
+    let refused = replica.client_command("undo k/brief --yes").run();
+    assert_eq!(refused.status.code(), Some(1), "{}", refused.text());
+    assert_eq!(source.run("get k/ --prefix").unwrap(), "k/old\n1\n");
+    replica.terminate();
+    assert!(replica.wait().await.success());
+    verify(&replica.data());
+}
+
+#[tokio::test]
+async fn the_last_revision_of_a_first_copy_is_undated() {
+    let (source, _) = source().await;
+    run_all(&source, &["put a old"]);
+    let replica = replica_of(&source).await;
+    await_output(&replica, "status", "is healthy").await;
+
+    let listing = replica.run("history a -o json").unwrap();
+    assert!(listing.contains(r#""time":null"#), "{listing}");
+}
+
 /// A file `source.spool` whose one frame creates the key `k` at this revision, with the value `v`.
 fn spool_with_put(revision: u8) -> Vec<u8> {
     let frame = [10, 14, 18, 12, 10, 1, b'k', 16, revision, 24, revision, 32, 1, 42, 1, b'v', 24, 1];
@@ -220,6 +261,10 @@ async fn a_time_at_which_the_replica_was_away_is_refused() {
         replica.client_command(&format!("undo a --to {away} --yes")).run().check(1, "give a revision");
         replica.client_command(&format!("show a --at {back}")).run().check(0, "missed-too");
         replica.client_command("show a --at 2").run().check(0, "seen");
+    }
+    for (revision, is_undated) in [("2", false), ("3", true), ("4", true)] {
+        let (_, output) = backups[0].restore(&["--at", revision]).unwrap();
+        assert_eq!(output.contains("is undated"), is_undated, "{output}");
     }
 }
 

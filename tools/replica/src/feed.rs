@@ -167,15 +167,14 @@ impl<'a> Feed<'a> {
         }
 
         // A lease comes before its keys, so that no backup has a key without the true TTL.
-        let keyspace = self.replica.keyspace.clone();
-        let (leases, batch) = blocking(move || {
-            (keyspace.server().unconfirmed_leases(batch.iter().flat_map(|(_, changes)| changes)), batch)
-        })
-        .await;
-        let leases = leases?;
-        match self.source {
-            Some(source) => self.replica.copy_leases(source, leases).await?,
-            None => self.replica.add_provisional_leases(leases).await?,
+        if let Some(source) = self.source {
+            let keyspace = self.replica.keyspace.clone();
+            let leases;
+            (leases, batch) = blocking(move || {
+                (keyspace.server().unconfirmed_leases(batch.iter().flat_map(|(_, changes)| changes)), batch)
+            })
+            .await;
+            self.replica.copy_leases(source, leases?).await?;
         }
 
         let keyspace = &self.replica.keyspace;

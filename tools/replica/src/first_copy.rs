@@ -93,10 +93,11 @@ async fn copy(
     let found = *snapshot.info();
     let dir = dir.to_owned();
     at_low_priority(move || {
-        snapshot.restore_as_replica(&dir, file.encode().as_bytes(), &options, &Environment::system())
+        snapshot.restore_as_replica(&dir, file.encode().as_bytes(), &options, &Environment::system())?;
+        spool.leave_for_start();
+        Ok::<(), Error>(())
     })
     .await?;
-    spool.leave_for_start();
     info!(from = source.url, revision = %found.revision, keys = found.keys, "made the first copy of etcd");
     Ok(())
 }

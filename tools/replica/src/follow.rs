@@ -17,8 +17,8 @@ use crate::replica_file::ReplicaFile;
 use crate::source::Source;
 
 /// The pause before the next attempt doubles within these bounds.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(3);
+pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(50);
+pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// The upper bound while the replica is stuck. For each new watch, etcd reads all that the replica lacks.
 const STUCK_PAUSE_MAX: Duration = Duration::from_secs(300);
 
@@ -130,7 +130,6 @@ impl EtcdReplica {
         if self.is_full() {
             self.repeat_compaction(source).await?;
         }
-        self.confirm_provisional_leases(source).await?;
         let revision_lead = source.revision_lead().await?;
         let replica = Arc::clone(self);
         let has_certificate = self.settings.certificate.is_some();

@@ -1,7 +1,8 @@
 //! Brings a replica up to a new snapshot, after an absence that is too long for a watch.
 //!
-//! Revisions that the source has compacted meanwhile are a *hole*. The snapshot has the last put of each key that survived them, and the replica adds a
-//! deletion for each key that did not. So its state at the end of the hole is exact, and its earlier history stays.
+//! Revisions that the source has compacted meanwhile are a *hole*. The snapshot has the last put of each key that
+//! survived them, and the replica adds a deletion for each key that did not. So its state at the end of the hole is
+//! exact, and its earlier history stays.
 //!
 //! The states on the way never existed. So the running replica only fetches and checks the snapshot, and the next start
 //! applies it before it serves. The file stays until then, and a start that is cut off is continued by the next one.
@@ -188,13 +189,13 @@ fn largest_record_bytes(snapshot: &SnapshotFile, view: &HistoryView, deleted: &[
 fn deleted_keys(snapshot: &SnapshotFile, view: &HistoryView) -> Result<Vec<Bytes>, Error> {
     let hasher = RandomState::new();
     let mut known = HashSet::new();
-    // A watch from the compacted revision still delivers its deletions, so they stay there.
-    let mut deleted_last = HashSet::new();
+    // The snapshot still has the deletions of the compacted revision, and those that etcd's sweep has not reached.
+    let mut deleted_later = HashSet::new();
     snapshot.each_change(|change| {
         if let ChangeKind::Put { create, .. } = change.kind {
             known.insert((hasher.hash_one(&change.key), create.0));
-        } else if change.at.main == snapshot.info().compacted && change.at.main > view.current() {
-            deleted_last.insert(hasher.hash_one(&change.key));
+        } else if change.at.main <= snapshot.info().compacted && change.at.main > view.current() {
+            deleted_later.insert(hasher.hash_one(&change.key));
         }
         Ok(())
     })?;
@@ -207,7 +208,7 @@ fn deleted_keys(snapshot: &SnapshotFile, view: &HistoryView) -> Result<Vec<Bytes
         (found, next) = view.scan(&range, view.current(), STEP_KEYS)?;
         for living in found.iter().filter(|found| !found.is_deletion()) {
             let key = hasher.hash_one(living.key());
-            if !known.contains(&(key, living.without_value().create_revision)) && !deleted_last.contains(&key) {
+            if !known.contains(&(key, living.without_value().create_revision)) && !deleted_later.contains(&key) {
                 deleted.push(Bytes::copy_from_slice(living.key()));
             }
         }

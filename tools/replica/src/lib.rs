@@ -54,7 +54,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
     }
 }
 
-/// Runs minutes of work at the lowest priority, which its threads inherit. A busy etcd may need the same cores.
+/// Runs minutes of work at a low priority, which its threads inherit. A busy etcd may need the same cores.
 async fn at_low_priority<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let lowered = || {
         rpc_net::system::lower_thread_priority();

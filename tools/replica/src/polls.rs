@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -30,9 +31,6 @@ pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const LEASES_AT_ONCE: usize = 32;
 /// A busy etcd refuses that question after a second. A new connection would make it read the backlog again.
 const LEASE_TRIES: usize = 10;
-
-/// The TTL of a spooled key's lease until the source tells the true one, in seconds. Few clients choose this number.
-const PROVISIONAL_TTL: i64 = 61;
 
 /// Whether authentication is on, and the revision of users and roles.
 pub(crate) type AuthState = (bool, u64);
@@ -108,26 +106,15 @@ impl EtcdReplica {
             let living = BTreeSet::from_iter(source.leases().await?.leases.iter().map(|lease| LeaseId(lease.id)));
             let ended = Vec::from_iter(&own - &living);
 
-            self.copy_leases(source, &living - &own).await?;
+            // A spool has no TTLs, and an id may have been granted again while the replica was away.
+            let has_ttls = self.has_lease_ttls.load(Ordering::Relaxed);
+            self.copy_leases(source, if has_ttls { &living - &own } else { living }).await?;
+            self.has_lease_ttls.store(true, Ordering::Relaxed);
             if !ended.is_empty() {
                 self.keyspace.server().replicate(SourceRecord::Leases(Vec::new(), ended)).await?;
             }
             sleep(LEASE_INTERVAL).await;
         }
-    }
-
-    pub(crate) async fn add_provisional_leases(&self, ids: BTreeSet<LeaseId>) -> Result<(), Error> {
-        let new = Vec::from_iter(ids.into_iter().map(|id| (id, PROVISIONAL_TTL)));
-        if !new.is_empty() {
-            self.keyspace.server().replicate(SourceRecord::Leases(new, Vec::new())).await?;
-        }
-        Ok(())
-    }
-
-    pub(crate) async fn confirm_provisional_leases(&self, source: &Source) -> Result<(), Interruption> {
-        let ttls = self.keyspace.server().lease_ttls();
-        let provisional = ttls.into_iter().filter(|(_, ttl)| *ttl == PROVISIONAL_TTL).map(|(id, _)| id);
-        self.copy_leases(source, provisional.collect()).await
     }
 
     /// Copies those of these leases that the source still has, with their TTLs.

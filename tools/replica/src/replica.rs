@@ -1,6 +1,7 @@
 //! A running replica: what its tasks share, and its answers to the services.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -42,6 +43,8 @@ pub struct EtcdReplica {
     pub(crate) lag: Mutex<Lag>,
     /// The source's revision when this start first followed it. The times of the revisions up to there are unknown.
     pub(crate) missed_upto: OnceLock<Revision>,
+    /// This start has asked the source for the TTL of every lease.
+    pub(crate) has_lease_ttls: AtomicBool,
     pub(crate) serving: SetOnce<()>,
     pub(crate) comparison: Mutex<Option<Comparison>>,
     pub(crate) compaction_hashes: Mutex<CompactionHashes>,
@@ -71,8 +74,8 @@ pub(crate) struct Lag {
 }
 
 impl EtcdReplica {
-    /// Applies a snapshot and a spool that await this start, and begins to follow. It gives the source a moment to answer. The
-    /// error is one line.
+    /// Applies a snapshot and a spool that await this start, and begins to follow. It gives the source a moment to
+    /// answer. The error is one line.
     pub async fn start(
         settings: &ReplicaSettings,
         dir: &Path,
@@ -99,6 +102,7 @@ impl EtcdReplica {
             link: watch::Sender::new(link),
             lag: Mutex::new(Lag { asked: last_change, took: Duration::ZERO }),
             missed_upto: OnceLock::new(),
+            has_lease_ttls: AtomicBool::new(false),
             serving: SetOnce::new(),
             comparison: Mutex::default(),
             compaction_hashes: Mutex::default(),

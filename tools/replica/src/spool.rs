@@ -4,7 +4,8 @@
 //! the snapshot. The start that opens the copy goes on filling the file, applies it, and then deletes it. That needs no
 //! etcd, because the file may have the only copy of etcd's last writes.
 //!
-//! The file is never synced. Each frame is a length, a CRC-32 and a `Frame`.
+//! The file is synced when its copy is complete, and not for each frame: a slow fsync would hold up the watch. Each frame
+//! is a length, a CRC-32 and a `Frame`.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -27,10 +28,11 @@ use storage::{Error, Revision};
 use tempfile::TempPath;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::backlog::{revision_of, watch_all};
 use crate::blocking;
+use crate::follow::{PAUSE_MAX, PAUSE_MIN};
 use crate::interruption::Interruption;
 use crate::polls::{AuthState, USER_INTERVAL, auth_state};
 use crate::replica::EtcdReplica;
@@ -41,7 +43,6 @@ use crate::source::{Source, VOLUME_RESERVE, remove_if_present};
 const HEADER_BYTES: usize = 8;
 /// The most responses that one write takes.
 const WRITE_RESPONSES: usize = 1024;
-const RECONNECT_PAUSE: Duration = Duration::from_millis(250);
 
 /// The file, and the task that fills it. Dropping it ends the watch.
 pub(crate) struct Spool {
@@ -92,7 +93,7 @@ impl Origin {
 
 /// The spool of a copy that is under way. Dropping it deletes the file, which may have Secrets.
 pub(crate) struct NewSpool {
-    _spool: Spool,
+    spool: Spool,
     path: TempPath,
 }
 
@@ -108,17 +109,25 @@ impl NewSpool {
         let users = auth_state(source).await?;
         let tail = Tail { from: source.revision().await?.next(), known: VecDeque::new(), users };
         let path = Entry::SourceSpool.path(dir);
-        remove_if_present(&path)?;
+        if path.exists() {
+            info!("replaces the changes of an earlier copy, because the new snapshot has their result");
+            remove_if_present(&path)?;
+        }
         let file = RealFs.open(&path, OpenMode::CreateNew).map_err(|error| failure(dir, &error))?;
         let path = TempPath::try_from_path(&path).map_err(|error| failure(dir, &error))?;
 
         let frames = Frames { dir: dir.to_owned(), file, end: AtomicU64::new(0) };
-        Ok(NewSpool { _spool: Spool::fill(frames, tail, origin, Some(Arc::clone(source))), path })
+        Ok(NewSpool { spool: Spool::fill(frames, tail, origin, Some(Arc::clone(source))), path })
     }
 
-    /// Ends the watch, and leaves the file for `Spool::resume`.
+    /// Ends the watch, and leaves the file for `Spool::resume`. Blocks.
     pub(crate) fn leave_for_start(mut self) {
         self.path.disable_cleanup(true);
+        let Frames { dir, file, .. } = &*self.spool.frames;
+        // The copy is complete, so it is used in any case.
+        if let Err(error) = file.sync().and_then(|()| RealFs.sync_dir(dir)) {
+            warn!(%error, "a power cut may lose the changes that etcd has made during the copy");
+        }
     }
 }
 
@@ -143,7 +152,9 @@ impl Spool {
         let own = Arc::clone(&frames);
         let mut filling = JoinSet::new();
         filling.spawn(async move {
+            let mut pause = PAUSE_MIN;
             for url in origin.settings.urls.iter().cycle() {
+                let reached = tail.from;
                 let attempt = async {
                     let source = match connected.take() {
                         Some(source) => source,
@@ -156,7 +167,14 @@ impl Spool {
                     info!(%reason, "no longer keeps etcd's changes during the copy, and catches up on them afterwards");
                     return;
                 }
-                sleep(RECONNECT_PAUSE).await;
+                if tail.from > reached {
+                    pause = PAUSE_MIN;
+                }
+                if pause == PAUSE_MIN {
+                    info!("reconnects to keep etcd's changes during the copy: {}", reason.at(url));
+                }
+                sleep(pause).await;
+                pause = PAUSE_MAX.min(pause * 2);
             }
         });
         Spool { frames, _filling: filling }
@@ -184,7 +202,7 @@ impl Spool {
 }
 
 impl Frames {
-    /// The frames up to the first that is not whole.
+    /// The frames up to the first that is not whole. If the disk cannot be read, the file stays as it is.
     fn open(dir: &Path) -> Result<Option<(Frames, Tail)>, Error> {
         let path = Entry::SourceSpool.path(dir);
         let file = match RealFs.open(&path, OpenMode::ReadWrite) {
@@ -194,18 +212,32 @@ impl Frames {
 
         let len = file.len().map_err(|error| failure(dir, &error))?;
         let frames = Frames { dir: dir.to_owned(), file, end: AtomicU64::new(len) };
+        Ok(frames.cut_torn_end()?.map(|tail| (frames, tail)))
+    }
+
+    /// Returns the tail of the last whole frame.
+    fn cut_torn_end(&self) -> Result<Option<Tail>, Error> {
         let mut whole = 0;
         let mut tail = None;
-        while let Ok(Some((frame, end))) = frames.read(whole)
-            && let Some(after) = Tail::of(&frame)
-        {
+        loop {
+            let (frame, end) = match self.read(whole) {
+                Ok(Some(found)) => found,
+                Ok(None) | Err(Error::Corrupt { .. }) => break,
+                Err(error) => return Err(error),
+            };
+            // Zeros, as after a power cut, are a frame without events.
+            let Some(after) = Tail::of(&frame) else { break };
             whole = end;
             tail = Some(after);
         }
+
         // A later start must not find an old frame behind the new ones.
-        frames.file.set_len(whole).map_err(|error| failure(dir, &error))?;
-        frames.end.store(whole, Ordering::Release);
-        Ok(tail.map(|tail| (frames, tail)))
+        let bytes = self.end.swap(whole, Ordering::AcqRel) - whole;
+        if bytes > 0 {
+            warn!(bytes, "cuts a torn or corrupt end off the changes that etcd has made during the copy");
+            self.file.set_len(whole).map_err(|error| failure(&self.dir, &error))?;
+        }
+        Ok(tail)
     }
 
     async fn append_watch(self: &Arc<Self>, source: &Source, tail: &mut Tail) -> Result<Infallible, Interruption> {
@@ -256,29 +288,36 @@ impl Frames {
         Ok(())
     }
 
-    /// The frame at this offset, and its end. `None` at the end of the file.
+    /// The frame at this offset, and its end. `None` at the end of the file. Errors: `Corrupt`, `Io`.
     fn read(&self, offset: u64) -> Result<Option<(Frame, u64)>, Error> {
         let failed = |error| failure(&self.dir, &error);
+        let corrupt = |reason: &str| Error::Corrupt {
+            place: Entry::SourceSpool.path(&self.dir).display().to_string(),
+            reason: format!("the frame at byte {offset} {reason}"),
+        };
         let limit = self.end.load(Ordering::Acquire);
+        let start = offset + HEADER_BYTES as u64;
         if offset == limit {
             return Ok(None);
+        }
+        if start > limit {
+            return Err(corrupt("is cut off"));
         }
 
         let mut header = [[0; 4]; 2];
         self.file.read_at(offset, header.as_flattened_mut()).map_err(failed)?;
         let [len, crc] = header.map(u32::from_le_bytes);
-        let start = offset + HEADER_BYTES as u64;
         let end = start + u64::from(len);
         if end > limit {
-            return Err(failed(io::ErrorKind::UnexpectedEof.into()));
+            return Err(corrupt("is cut off"));
         }
 
         let mut body = vec![0; len as usize];
         self.file.read_at(start, &mut body).map_err(failed)?;
         if crc32fast::hash(&body) != crc {
-            return Err(failed(io::Error::other("a checksum differs")));
+            return Err(corrupt("has a wrong checksum"));
         }
-        let frame = Frame::decode(Bytes::from(body)).map_err(io::Error::other).map_err(failed)?;
+        let frame = Frame::decode(Bytes::from(body)).map_err(|_| corrupt("cannot be decoded"))?;
         Ok(Some((frame, end)))
     }
 }
@@ -329,5 +368,18 @@ mod tests {
             assert_eq!(last_of(&whole[..at]), intact, "cut at {at}");
             assert_eq!(last_of(&[&whole[..at], &[0; 64]].concat()), intact, "zeros from {at}");
         }
+    }
+
+    #[test]
+    fn a_failed_read_cuts_nothing_off() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = Entry::SourceSpool.path(dir.path());
+        std::fs::write(&path, [1; 4]).unwrap();
+        // The file is shorter than it is believed to be, so the system refuses the read.
+        let file = RealFs.open(&path, OpenMode::ReadWrite).unwrap();
+        let frames = Frames { dir: dir.path().to_owned(), file, end: AtomicU64::new(100) };
+
+        assert!(matches!(frames.cut_torn_end(), Err(Error::Io { .. })));
+        assert_eq!(std::fs::read(&path).unwrap(), [1; 4]);
     }
 }

@@ -85,8 +85,9 @@ pub fn is_mount_root(path: &Path) -> Option<bool> {
     is_authenticated.then(|| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }
 
-/// Gives this thread, and those that it starts, the lowest priority for good. After a failure they keep theirs.
+/// Lowers the priority of this thread, and of those that it starts, for good. After a failure they keep theirs.
 pub fn lower_thread_priority() {
-    const NICEST: i32 = 19;
-    let _ = rustix::process::setpriority_process(None, NICEST);
+    // Such a thread gets a tenth of a contended core. At the lowest priority, it would get a seventieth.
+    const NICE_STEPS: i32 = 10;
+    let _ = rustix::process::nice(NICE_STEPS);
 }

@@ -18,7 +18,7 @@ use crate::mvcc::apply::write::RequestWriter;
 use crate::mvcc::apply::{LeaseEvent, Outcome, Reply, State, lease};
 use crate::mvcc::read::Sources;
 
-/// The TTL of a lease that had ended in the source before the replica could ask for it, in seconds.
+/// The TTL of a lease for which the source has told none, in seconds.
 const UNKNOWN_TTL: i64 = 60;
 
 /// One step of a replica. The WAL records it: new variants go last.
@@ -226,8 +226,7 @@ impl State {
         for SourceChange { key, sub, put } in changes {
             let previous = writer.current(key)?;
             let kind = match put {
-                // A snapshot may have the deletion of a key whose puts are compacted.
-                None if previous.is_none() => continue,
+                // A snapshot may have the deletion of a key whose puts are compacted. A watch still delivers it.
                 None => ChangeKind::Tombstone,
                 Some(SourcePut { create, version, lease, value }) => {
                     self.ensure_lease(sources, LeaseId(*lease), UNKNOWN_TTL, events);
