@@ -103,6 +103,13 @@ impl<'a> Store<'a> {
         Ok(())
     }
 
+    /// Starts an etcd whose cost does not count.
+    pub(super) async fn start_etcd(&self) -> Result<Server, Failure> {
+        let mut etcd = Server::new(Kind::Etcd, self.binaries, &self.directory.join("etcd"), &[])?;
+        etcd.run().await?;
+        Ok(etcd)
+    }
+
     pub(super) fn gateway(&self) -> Site {
         Site::new(self.server.http_address(), self.server.tls.as_ref().map(|tls| &*tls.client))
     }

@@ -11,6 +11,9 @@ use crate::pb::etcdserverpb as pb;
 
 const HASH_KV: &str = "/etcdserverpb.Maintenance/HashKV";
 const RESTORE: &str = "snapshot restore and first start";
+/// The file stays for the row that reads it after the overwrite.
+pub(super) const SNAPSHOT: &str = "snapshot";
+pub(super) const UNDO_FROM_SNAPSHOT: &str = "undo of a hundredth from a snapshot, plan";
 /// Each stored key takes more than this in a snapshot.
 const KEY_BYTES_MIN: u64 = 50;
 
@@ -23,13 +26,13 @@ pub(super) async fn snapshot(timer: &mut Timer<'_>, data: Data) -> Outcome {
     timer.time(Row::read("HashKV"), hash).await?;
 
     let has_file_rows = !timer.store.setup.through_follower;
-    let file = timer.store.path("snapshot")?;
+    let file = timer.store.path(SNAPSHOT)?;
     let save = async |store: &mut Store<'_>| {
         store.command(&["snapshot", "save", &file]).await?;
         ensure(fs::metadata(&file)?.len() > data.keys * KEY_BYTES_MIN, "the snapshot is too short")
     };
-    let row = Row::read("snapshot save").needed_if(has_file_rows && timer.wants(&["snapshot status", RESTORE]));
-    timer.time(row, save).await?;
+    let is_needed = has_file_rows && timer.wants(&["snapshot status", RESTORE, UNDO_FROM_SNAPSHOT]);
+    timer.time(Row::read("snapshot save").needed_if(is_needed), save).await?;
 
     if has_file_rows {
         let described = if timer.store.setup.kind.is_sternpost() {
@@ -42,7 +45,7 @@ pub(super) async fn snapshot(timer: &mut Timer<'_>, data: Data) -> Outcome {
             .await?;
         restore(timer, data, &file).await?;
     }
-    timer.store.discard(&["snapshot", "restored"])
+    timer.store.discard(if timer.has_own_rows() { &["restored"] } else { &[SNAPSHOT, "restored"] })
 }
 
 /// etcd builds its index at the first start, and Sternpost during the restore.

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use crate::calls::client::PUTS_PER_TXN;
 use crate::calls::command::Expected::{MoreLinesThan, Text};
 use crate::calls::http::Site;
+use crate::calls::suites::files::{SNAPSHOT, UNDO_FROM_SNAPSHOT};
 use crate::calls::suites::keyspace::{Data, Overwrite};
 use crate::calls::suites::ranges::DUMP;
 use crate::calls::timer::{Outcome, Row, Timer};
@@ -36,7 +37,13 @@ pub(super) async fn of_changes(timer: &mut Timer<'_>, data: Data, overwrite: Ove
         .command(Row::read("undo of one revision, plan"), &words, Text(&format!("would write {PUTS_PER_TXN} keys")))
         .await?;
     let words = ["undo", "--prefix", prefix, "--to", &before, "--changed", "--dry-run"];
-    timer.command(Row::read("undo --to --changed, plan"), &words, Text(&format!("would write {keys} keys"))).await
+    timer.command(Row::read("undo --to --changed, plan"), &words, Text(&format!("would write {keys} keys"))).await?;
+
+    let file = timer.store.path(SNAPSHOT)?;
+    let words = ["undo", "--prefix", &values.folder(7), "--snapshot", &file, "--changed", "--dry-run"];
+    let expected = format!("would write {} keys", keys / FOLDERS);
+    timer.command(Row::read(UNDO_FROM_SNAPSHOT), &words, Text(&expected)).await?;
+    timer.store.discard(&[SNAPSHOT])
 }
 
 pub(super) async fn web_ui(timer: &mut Timer<'_>, data: Data, overwrite: Overwrite) -> Outcome {

@@ -8,6 +8,7 @@ mod kine;
 mod leases;
 mod namespace;
 mod ranges;
+mod replica;
 mod txns;
 mod versions;
 mod watches;
@@ -43,6 +44,8 @@ pub(super) enum Suite {
     Namespace,
     /// `import kine` from SQLite; needs the program sqlite3.
     Kine,
+    /// A replica copies an etcd, and catches up on it; needs the program etcd.
+    Replica,
 }
 
 impl Suite {
@@ -51,7 +54,7 @@ impl Suite {
     }
 
     pub(super) fn has_etcd(self) -> bool {
-        !matches!(self, Suite::Namespace | Suite::Kine)
+        !matches!(self, Suite::Namespace | Suite::Kine | Suite::Replica)
     }
 
     /// Tells apart the rows that two suites share.
@@ -85,6 +88,7 @@ impl Suite {
             Suite::Auth => auth::run(timer).await,
             Suite::Namespace => namespace::run(timer).await,
             Suite::Kine => kine::import(timer).await,
+            Suite::Replica => replica::run(timer).await,
         }
     }
 }
