@@ -40,11 +40,14 @@ pub(crate) fn catch_redb_panic<T: Send + 'static>(work: impl FnOnce() -> T + Sen
 
 /// A panic of this crate keeps its text. One of redb tells the user nothing but that a page is corrupt.
 fn reason_for(panic: &PanicHookInfo<'_>) -> String {
-    let own_sources = file!().trim_end_matches("base/file/panics.rs");
-    if panic.location().is_some_and(|location| location.file().starts_with(own_sources)) {
+    if panic.location().is_some_and(|location| is_own_source(location.file())) {
         return panic.to_string().replace('\n', " ");
     }
     "a page cannot be decoded".to_owned()
+}
+
+fn is_own_source(file: &str) -> bool {
+    file.starts_with(file!().trim_end_matches("db/file/panics.rs"))
 }
 
 /// The process-wide panic hook. Passes panics of other threads to `others`.
@@ -66,5 +69,10 @@ mod tests {
         let error = catch_redb_panic::<()>(|| panic!("page {}", 7)).map_err(|error| error.to_string());
         assert!(error.as_ref().is_err_and(|text| text.contains("page 7") && text.contains("damaged")), "{error:?}");
         assert_eq!(catch_redb_panic(|| 5), Ok(5));
+    }
+
+    #[test]
+    fn every_file_of_this_crate_is_its_own() {
+        assert!(is_own_source("storage/src/lib.rs") && !is_own_source("redb-5.0.1/src/lib.rs"));
     }
 }
