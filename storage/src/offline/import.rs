@@ -229,9 +229,9 @@ impl Import {
             return Err(wrong(format!("{} keys live at the end, {expected} are expected", self.report.keys)));
         }
         if revision > Revision::FIRST {
-            if self.is_replica && self.last_mark.is_none() {
-                // The source has made this revision at an unknown time, so it is undated (`mvcc/read/times.rs`).
-                self.memtable.marks.extend([3, 2].map(|before_ms| (now_ms.saturating_sub(before_ms), revision)));
+            // A replica's source has made this revision at an unknown time, so it is undated (`mvcc/read/times.rs`).
+            if self.is_replica && mark_ms + 3 < now_ms {
+                self.memtable.marks.extend([(now_ms - 3, revision), (now_ms - 2, revision)]);
             }
             self.memtable.marks.insert(now_ms, revision);
         }

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use kit::support::page::{Metrics, ask, ask_with};
-use kit::support::program::Run;
+use kit::support::program::{Run, verify};
 use kit::support::server::{Server, free_port};
 use tokio::time::sleep;
 
