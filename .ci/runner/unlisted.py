@@ -54,8 +54,9 @@ def unlisted_suites(entries: list[Entry]) -> list[str]:
     """Scripts, the judges beside etcd, and the features that switch tests on."""
     commands = "".join(f"{entry.command} \n" for entry in entries)
     suites = [f"{script} " for script in Path("tests").rglob("run")]
-    judges = [main.parent for main in Path("tests/etcd").glob("*/main.go") if not main.with_name("run").exists()]
-    suites += [f"tests/etcd/run {judge.name} " for judge in judges]
+    mains = Path("tests/ecosystem/etcd").glob("*/main.go")
+    judges = [main.parent for main in mains if not main.with_name("run").exists()]
+    suites += [f"tests/ecosystem/etcd/run {judge.name} " for judge in judges]
     manifests = "".join(manifest.read_text() for manifest in Path().glob("storage/Cargo.toml"))
     suites += [f"--features {name} " for name in re.findall(r"# For tests:.*\n(\w+) =", manifests)]
     tests = re.sub(r".*cargo clippy.*", "", commands)
@@ -65,12 +66,12 @@ def unlisted_suites(entries: list[Entry]) -> list[str]:
 def unlisted_kubernetes_checks(entries: list[Entry]) -> list[str]:
     listed: set[str] = set()
     for entry in entries:
-        scripts = [Path(word).read_text() for word in entry.command.split() if word == "tests/etcd/kine/run"]
+        scripts = [Path(word).read_text() for word in entry.command.split() if word == "tests/ecosystem/etcd/kine/run"]
         for names in re.findall(r"--checks ([\w,-]+)", "\n".join([entry.command, *scripts])):
             listed.update(names.split(","))
     checks = [
         name
-        for file in Path().glob("tests/kubernetes/checks.go")
+        for file in Path().glob("tests/ecosystem/kubernetes/checks.go")
         for name in re.findall(r'\{name: "(.*?)"', file.read_text())
     ]
     return [f"kubernetes-check-{name}" for name in checks if name not in listed]

@@ -1,4 +1,4 @@
-//! The fuzz targets of certificates, revocation lists and PEM. `tests/fuzz/README.md` has their rules.
+//! The fuzz targets of certificates, revocation lists and PEM. `tests/simulation/fuzz/README.md` has their rules.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
 
@@ -15,15 +15,15 @@ pub type FuzzTarget = (&'static str, fn(&[u8]) -> bool, fn() -> Vec<Vec<u8>>);
 /// The targets of this crate that have their seeds here. Those of `chain` need a crate of the tests.
 pub const TARGETS: [FuzzTarget; 2] = [("certificate", signed_object, der_seeds), ("pem", pem, pem_seeds)];
 
-const CA_FILE: &[u8] = include_bytes!("../../tests/certificates/ca.crt");
+const CA_FILE: &[u8] = include_bytes!("../../tests/support/certificates/ca.crt");
 const OTHER_FILES: [&[u8]; 7] = [
-    include_bytes!("../../tests/certificates/keytool.crl"),
-    include_bytes!("../../tests/certificates/keytool.crt"),
-    include_bytes!("../../tests/certificates/keytool.key"),
-    include_bytes!("../../tests/certificates/openssl-bmp.crt"),
-    include_bytes!("../../tests/certificates/openssl-pss.crt"),
-    include_bytes!("../../tests/certificates/openssl-t61.crt"),
-    include_bytes!("../../tests/certificates/openssl-umlaut.crt"),
+    include_bytes!("../../tests/support/certificates/keytool.crl"),
+    include_bytes!("../../tests/support/certificates/keytool.crt"),
+    include_bytes!("../../tests/support/certificates/keytool.key"),
+    include_bytes!("../../tests/support/certificates/openssl-bmp.crt"),
+    include_bytes!("../../tests/support/certificates/openssl-pss.crt"),
+    include_bytes!("../../tests/support/certificates/openssl-t61.crt"),
+    include_bytes!("../../tests/support/certificates/openssl-umlaut.crt"),
 ];
 
 static TRUSTED: LazyLock<TrustedCertificates> =

@@ -1,4 +1,4 @@
-//! The fuzz target of stored values. `tests/fuzz/README.md` has its rules.
+//! The fuzz target of stored values. `tests/simulation/fuzz/README.md` has its rules.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
 

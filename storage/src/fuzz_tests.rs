@@ -1,4 +1,4 @@
-//! The fuzz targets of the WAL, and the list of this crate's targets. `tests/fuzz/README.md` has their rules.
+//! The fuzz targets of the WAL, and the list of this crate's targets. `tests/simulation/fuzz/README.md` has their rules.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
 

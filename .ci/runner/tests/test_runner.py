@@ -181,9 +181,9 @@ class RustTests(Project):
         self.assertEqual(unlisted(most, slips, small), ["demo::ignored", "demo::timing_holds", "tests/suite/run"])
         self.assertEqual(unlisted(most, slips, "rest full 9 - 1 tests/suite/run ignored holds"), [])
 
-        self.write("tests/etcd/judge/main.go", "")
+        self.write("tests/ecosystem/etcd/judge/main.go", "")
         rows = [most, slips, "rest changed 9 - 1 tests/suite/run ignored holds", "[paths]", "rest tests/suite/"]
-        self.assertEqual(unlisted(*rows), ["tests/etcd/run"])
+        self.assertEqual(unlisted(*rows), ["tests/ecosystem/etcd/run"])
 
     def test_a_program_that_aborts_is_a_failure(self):
         self.suite("aborts timing_slips")
@@ -268,9 +268,10 @@ class Choices(Project):
         self.assertIn(".ci/entries:2: a row belongs to a list", self.run_ci(code=2))
 
     def test_a_check_of_kubernetes_outside_the_entries_is_named(self) -> None:
-        self.write("tests/kubernetes/checks.go", '{name: "lists"}, {name: "undo"}, {name: "undo-helm"}, {name: "kine"}')
-        self.write("tests/etcd/kine/run", "run --checks kine")
-        rows = "a gate 9 - 1 run --checks lists,undo-helm --scale 0.1\nb full 9 - 1 tests/etcd/kine/run"
+        checks = '{name: "lists"}, {name: "undo"}, {name: "undo-helm"}, {name: "kine"}'
+        self.write("tests/ecosystem/kubernetes/checks.go", checks)
+        self.write("tests/ecosystem/etcd/kine/run", "run --checks kine")
+        rows = "a gate 9 - 1 run --checks lists,undo-helm --scale 0.1\nb full 9 - 1 tests/ecosystem/etcd/kine/run"
         with contextlib.chdir(self.root):
             self.assertEqual(unlisted_kubernetes_checks(parse_table(rows, [])), ["kubernetes-check-undo"])
 

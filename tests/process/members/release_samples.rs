@@ -1,6 +1,6 @@
 //! Whatever a release stored opens whole: a single node and a cluster of each, killed with writes in the WAL alone.
 //!
-//! `tests/releases/make-sample` has written the samples, and lists their revisions.
+//! `tests/support/releases/make-sample` has written the samples, and lists their revisions.
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -53,7 +53,8 @@ fn entries_below(dir: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
 }
 
 fn unpack(minor: u16, kind: &str) -> tempfile::TempDir {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/releases/0.{minor}.0-{kind}.tar.gz"));
+    let archive =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/support/releases/0.{minor}.0-{kind}.tar.gz"));
     let dir = tempfile::tempdir().unwrap();
     Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(dir.path()).run().printed();
     dir

@@ -107,7 +107,7 @@ async fn check_stored_data(server: &Server) {
 }
 
 /// The server of commit ddf7f79 wrote `format1_all_features` as a cluster of one. It got the same requests as
-/// `tests/keyspace/formats/file6_all_features`, and was killed too.
+/// `tests/simulation/keyspace/formats/file6_all_features`, and was killed too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stored_member_with_users_leases_and_history_is_exported_and_opens_whole() {
     let mut fleet = Fleet::default();

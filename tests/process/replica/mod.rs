@@ -1,4 +1,4 @@
-//! A replica of another server, which stands in for etcd. `tests/etcd/replica` has the real etcd.
+//! A replica of another server, which stands in for etcd. `tests/ecosystem/etcd/replica` has the real etcd.
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 

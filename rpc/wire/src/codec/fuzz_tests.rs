@@ -1,4 +1,4 @@
-//! The fuzz targets of the gateway's JSON and of gRPC's transactions. `tests/fuzz/README.md` has their rules.
+//! The fuzz targets of the gateway's JSON and of gRPC's transactions. `tests/simulation/fuzz/README.md` has their rules.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
 

@@ -45,7 +45,7 @@ fn redb_page(input: &[u8]) -> bool {
 }
 
 fn seeds() -> Vec<Vec<u8>> {
-    let file = include_bytes!("../../../../tests/keyspace/formats/file7_compressed/base.redb");
+    let file = include_bytes!("../../../../tests/simulation/keyspace/formats/file7_compressed/base.redb");
     let has_checksum = |bytes: &&[u8]| TreePage { bytes, widths: RowWidths::VARIABLE }.checksum().is_some();
     let mut branch = [0; 64];
     page::make_dead_end(&mut branch);

@@ -172,7 +172,7 @@ fn correct_totals(kind: u8, content: &mut [u8], totals: &mut [u64; 11]) {
 }
 
 fn old_snapshot_seeds() -> Vec<Vec<u8>> {
-    vec![include_bytes!("../../../../tests/keyspace/formats/log3_file3_snapshot2/snapshot.db").to_vec()]
+    vec![include_bytes!("../../../../tests/simulation/keyspace/formats/log3_file3_snapshot2/snapshot.db").to_vec()]
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The fuzz target of the files that `load` reads. `tests/fuzz/README.md` has its rules.
+//! The fuzz target of the files that `load` reads. `tests/simulation/fuzz/README.md` has its rules.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 

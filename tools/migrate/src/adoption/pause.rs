@@ -1,4 +1,4 @@
-//! Estimates how long a migration by the manual pauses the writes. `tests/etcd/adoption/run pause` measures it.
+//! Estimates how long a migration by the manual pauses the writes. `tests/ecosystem/etcd/adoption/run pause` measures it.
 
 use storage::migration::DataSize;
 

@@ -1,4 +1,4 @@
-//! The fuzz target of the frame reader. `tests/fuzz/README.md` has its rules.
+//! The fuzz target of the frame reader. `tests/simulation/fuzz/README.md` has its rules.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
 

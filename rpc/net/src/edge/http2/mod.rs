@@ -4,7 +4,7 @@
 //! reports its counts to `unread_bodies.rs` and `connection_memory.rs`. `writer.rs` follows the output.
 //!
 //! This code relies on the following behaviour of h2 0.4.21, as hyper sets it up. The tests are in `edge/tests/`, and those marked
-//! "server" in `tests/server/entrances/`.
+//! "server" in `tests/process/server/entrances/`.
 //!
 //! | `h2` | so | test |
 //! |---|---|---|

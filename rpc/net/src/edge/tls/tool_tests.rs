@@ -1,4 +1,4 @@
-//! Files that real tools have made, in `tests/certificates`, and other spellings of them.
+//! Files that real tools have made, in `tests/support/certificates`, and other spellings of them.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -15,7 +15,7 @@ use super::files::Named;
 const PAIRS: [&str; 5] = ["keytool", "openssl-pss", "openssl-t61", "openssl-bmp", "openssl-umlaut"];
 
 fn fixture(name: &str, extension: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/certificates").join(name).with_extension(extension)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/support/certificates").join(name).with_extension(extension)
 }
 
 fn named(path: &Path) -> Named<'_> {
