@@ -75,7 +75,7 @@ impl GrowingChunk {
 #[derive(Clone, Copy)]
 pub(super) enum WalkKind {
     Range { keys_only: bool, with_deleted: bool, on_unreadable: OnUnreadable },
-    Differences { older: Revision, backwards: bool, on_unreadable: OnUnreadable },
+    Differences { older: Revision, backwards: bool, living_only: bool, on_unreadable: OnUnreadable },
 }
 
 /// Walks the keys at a revision.
@@ -106,7 +106,8 @@ impl KeyWalk {
                 Some([ChangeSide::default(), on_unreadable.fetch(view, Some(found))?])
             }
             WalkKind::Differences { older, .. } if found.place().main <= older => None,
-            WalkKind::Differences { older, backwards, on_unreadable } => {
+            WalkKind::Differences { living_only: true, .. } if found.is_deletion() => None,
+            WalkKind::Differences { older, backwards, on_unreadable, .. } => {
                 let old = view.get(found.key(), RevisionPair::last_of(older))?;
                 if old.is_none() && older < view.oldest_retained_of(found.key()) {
                     return Ok(None);
@@ -427,6 +428,26 @@ mod tests {
             let request = pb::VersionsRequest { in_order, ..Default::default() };
             check(&mut VersionWalk::new(&request, written));
             check(&mut VersionWalk::new(&pb::VersionsRequest { deletions_only: true, ..request }, keyspace.revision()));
+        }
+    }
+
+    #[test]
+    fn the_differences_of_living_keys_leave_the_deleted_ones_out() {
+        let directory = tempfile::tempdir().unwrap();
+        let keyspace = open(&directory);
+        put(&keyspace, ["pods/shop/a", "pods/shop/b"].map(str::to_owned).into_iter());
+        let older = keyspace.revision();
+        put(&keyspace, ["pods/shop/a".to_owned()].into_iter());
+        keyspace
+            .delete_range(DeleteRange { range: KeyRange::single(key("pods/shop/b")), prev_kv: false })
+            .wait()
+            .unwrap();
+
+        let keys = KeyFilter::new(KeyRange::all(), Bytes::new(), b"");
+        for (living_only, expected) in [(false, &["pods/shop/a", "pods/shop/b"][..]), (true, &["pods/shop/a"])] {
+            let kind =
+                WalkKind::Differences { older, backwards: false, living_only, on_unreadable: OnUnreadable::Fail };
+            assert_eq!(run(&keyspace, KeyWalk::new(&keys, keyspace.revision(), kind), &keys).0, expected);
         }
     }
 

@@ -104,6 +104,7 @@ impl History for HistoryService {
             WalkKind::Differences {
                 older: from.min(to),
                 backwards: from > to,
+                living_only: request.living_only,
                 on_unreadable: OnUnreadable::asked(request.marks_corrupt, request.marks_not_kept),
             },
         );

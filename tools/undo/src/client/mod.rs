@@ -100,6 +100,11 @@ pub(crate) fn detached(bytes: &[u8]) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }
 
+fn differences_request(keys: &pb::Keys, from: i64, to: i64) -> pb::DifferencesRequest {
+    let keys = Some(keys.clone());
+    pb::DifferencesRequest { keys, from, to, marks_corrupt: true, marks_not_kept: true, living_only: false }
+}
+
 pub(crate) fn changes_request(keys: &pb::Keys, from: i64, upto: i64) -> pb::VersionsRequest {
     let in_order = !keys.range_end.is_empty() && upto > 0 && upto - from < IN_ORDER_REVISIONS_MAX;
     pb::VersionsRequest { keys: Some(keys.clone()), from, upto, in_order, marks_corrupt: true, ..Default::default() }
@@ -343,9 +348,8 @@ impl ApiClient {
     }
 
     pub async fn differences(&self, keys: &pb::Keys, from: i64, to: i64) -> Result<ChangeReader, Status> {
-        let request =
-            pb::DifferencesRequest { keys: Some(keys.clone()), from, to, marks_corrupt: false, marks_not_kept: true };
-        self.stream("/sternpost.v1.History/Differences", request).await.map(ChangeReader::new)
+        self.read_differences(pb::DifferencesRequest { marks_corrupt: false, ..differences_request(keys, from, to) })
+            .await
     }
 
     /// Like `differences`, but a corrupt version is marked.
@@ -355,8 +359,15 @@ impl ApiClient {
         from: i64,
         to: i64,
     ) -> Result<ChangeReader, Status> {
-        let request =
-            pb::DifferencesRequest { keys: Some(keys.clone()), from, to, marks_corrupt: true, marks_not_kept: true };
+        self.read_differences(differences_request(keys, from, to)).await
+    }
+
+    /// Like `differences_past_corruption`, but the server may leave out the keys that are deleted at `to`.
+    pub(crate) async fn living_differences(&self, keys: &pb::Keys, from: i64, to: i64) -> Result<ChangeReader, Status> {
+        self.read_differences(pb::DifferencesRequest { living_only: true, ..differences_request(keys, from, to) }).await
+    }
+
+    async fn read_differences(&self, request: pb::DifferencesRequest) -> Result<ChangeReader, Status> {
         self.stream("/sternpost.v1.History/Differences", request).await.map(ChangeReader::new)
     }
 

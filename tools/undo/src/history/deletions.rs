@@ -167,7 +167,7 @@ async fn each_terminating(
     let mut objects = if since == 0 {
         client.range(selection.keys.clone(), now).await?
     } else {
-        client.differences_past_corruption(&selection.keys, since, now).await?
+        client.living_differences(&selection.keys, since, now).await?
     };
     let is_terminating = |version: &KeyValue| ObjectFacts::of(&version.value).is_terminating;
     while let Some(change) = objects.next().await? {
