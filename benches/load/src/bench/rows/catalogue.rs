@@ -1,7 +1,7 @@
 //! What the rows are called, and what they do.
 
 use crate::bench::rows::{
-    Group, Row, cold_start, etcd_benchmark, idle, large, many_keys, members, put, slow_fsync, watch,
+    Group, Row, cold_start, etcd_benchmark, idle, large, large_values, many_keys, members, put, slow_fsync, watch,
 };
 use crate::bench::server::Kind;
 use crate::worker::{Order, Work};
@@ -94,6 +94,30 @@ pub(super) const GROUPS: &[Group] = &[
             name: "written-2m",
             about: "bytes written for 2,000,000 keys of 500 B in scattered order, then for 500,000 updates",
             work: |cell| Box::pin(many_keys::written(cell)),
+        }],
+    ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "values-pods",
+            about: "400 MB of encrypted pods from 128 clients: CPU time and bytes written for each",
+            work: |cell| Box::pin(large_values::pods(cell)),
+        }],
+    ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "values-bulk",
+            about: "the same with values of 8 kB, in transactions of 100 from one client",
+            work: |cell| Box::pin(large_values::bulk(cell)),
+        }],
+    ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "values-1m",
+            about: "the same with puts of 1 MiB from one client",
+            work: |cell| Box::pin(large_values::mebibytes(cell)),
         }],
     ),
     alone(

@@ -5,6 +5,7 @@ mod cold_start;
 mod etcd_benchmark;
 mod idle;
 mod large;
+mod large_values;
 mod many_keys;
 mod members;
 mod put;
