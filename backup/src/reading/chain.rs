@@ -80,7 +80,7 @@ impl Chain {
         }
         if last > reached {
             self.tag = incremental.tag_of(last);
-            self.is_undated = !is_whole && incremental.is_undated(last);
+            self.is_undated = goal == Moment::Revision(last) && incremental.is_undated(last);
         }
         let is_taken = |revision: Revision| reached < revision && revision <= last;
         incremental.changes.retain(|change| is_taken(change.at.main));

@@ -107,22 +107,7 @@ async fn a_hole_is_named_and_what_was_deleted_in_it_can_be_restored() {
 }
 
 #[tokio::test]
-async fn a_deletion_at_the_end_of_a_hole_keeps_its_revision() {
-    let (source, _) = source().await;
-    let mut replica = replica_of(&source).await;
-    run_all(&source, &["put gone 1"]);
-    check_equal(&source, &replica).await;
-    replica.kill();
-    run_all(&source, &["put other 1", "put other 2", "del gone", "compact 5"]);
-    replica.start_again().await;
-    check_equal(&source, &replica).await;
-
-    let listing = replica.run("history gone -o json").unwrap();
-    assert!(listing.lines().any(|line| line.contains("deleted") && line.contains(r#""revision":5,"#)), "{listing}");
-}
-
-#[tokio::test]
-async fn a_watch_from_the_end_of_a_hole_has_the_deletions_of_keys_that_the_replica_never_had() {
+async fn a_watch_gets_the_deletions_at_the_end_of_a_hole_and_the_history_lists_each_once() {
     let (source, _) = source().await;
     let mut replica = replica_of(&source).await;
     run_all(&source, &["put k/again 1", "del k/again", "put k/old 1"]);
@@ -141,7 +126,13 @@ async fn a_watch_from_the_end_of_a_hole_has_the_deletions_of_keys_that_the_repli
     }
     assert_eq!(deleted, ["k/again", "k/brief", "k/old"]);
 
-    replica.client_command("history --prefix k/").run().check(0, "k/brief");
+    for (key, revision) in [("k/again", 3), ("k/brief", 7), ("k/old", 5)] {
+        let listing = replica.run(&format!("history {key} -o json")).unwrap();
+        let deletions = Vec::from_iter(listing.lines().filter(|line| line.contains("deleted")));
+        assert!(matches!(deletions[..], [one] if one.contains(&format!(r#""revision":{revision},"#))), "{listing}");
+    }
+    replica.client_command("history k/brief").run().check(0, "revision 7 has no undo");
+    replica.client_command("undo --deleted --since 4 --prefix k/o --dry-run").run().check(0, "would write 1 key");
     replica.client_command("undo k/old --yes").run().check(0, "wrote 1 key");
     let refused = replica.client_command("undo k/brief --yes").run();
     assert_eq!(refused.status.code(), Some(1), "{}", refused.text());
@@ -262,7 +253,7 @@ async fn a_time_at_which_the_replica_was_away_is_refused() {
         replica.client_command(&format!("show a --at {back}")).run().check(0, "missed-too");
         replica.client_command("show a --at 2").run().check(0, "seen");
     }
-    for (revision, is_undated) in [("2", false), ("3", true), ("4", true)] {
+    for (revision, is_undated) in [("2", false), ("3", true), ("4", true), ("5", true)] {
         let (_, output) = backups[0].restore(&["--at", revision]).unwrap();
         assert_eq!(output.contains("is undated"), is_undated, "{output}");
     }

@@ -2,7 +2,8 @@
 //!
 //! Revisions that the source has compacted meanwhile are a *hole*. The snapshot has the last put of each key that
 //! survived them, and the replica adds a deletion for each key that did not. So its state at the end of the hole is
-//! exact, and its earlier history stays.
+//! exact, and its earlier history stays. The snapshot also has the deletions of the hole's last revision. They are
+//! stored too, because a watch from there delivers them, but the history leaves out one that repeats a deletion.
 //!
 //! The states on the way never existed. So the running replica only fetches and checks the snapshot, and the next start
 //! applies it before it serves. The file stays until then, and a start that is cut off is continued by the next one.
@@ -185,17 +186,13 @@ fn largest_record_bytes(snapshot: &SnapshotFile, view: &HistoryView, deleted: &[
     Ok(largest + deleted.iter().map(|key| key.len() + DELETION_BYTES).sum::<usize>())
 }
 
-/// The replica's keys whose deletion the source has compacted. A key that was created again has another create revision.
+/// The replica's keys whose puts the source has compacted. A key that was created again has another create revision.
 fn deleted_keys(snapshot: &SnapshotFile, view: &HistoryView) -> Result<Vec<Bytes>, Error> {
     let hasher = RandomState::new();
     let mut known = HashSet::new();
-    // The snapshot still has the deletions of the compacted revision, and those that etcd's sweep has not reached.
-    let mut deleted_later = HashSet::new();
     snapshot.each_change(|change| {
         if let ChangeKind::Put { create, .. } = change.kind {
             known.insert((hasher.hash_one(&change.key), create.0));
-        } else if change.at.main <= snapshot.info().compacted && change.at.main > view.current() {
-            deleted_later.insert(hasher.hash_one(&change.key));
         }
         Ok(())
     })?;
@@ -208,7 +205,7 @@ fn deleted_keys(snapshot: &SnapshotFile, view: &HistoryView) -> Result<Vec<Bytes
         (found, next) = view.scan(&range, view.current(), STEP_KEYS)?;
         for living in found.iter().filter(|found| !found.is_deletion()) {
             let key = hasher.hash_one(living.key());
-            if !known.contains(&(key, living.without_value().create_revision)) && !deleted_later.contains(&key) {
+            if !known.contains(&(key, living.without_value().create_revision)) {
                 deleted.push(Bytes::copy_from_slice(living.key()));
             }
         }

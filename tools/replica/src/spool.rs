@@ -247,8 +247,17 @@ impl Frames {
         loop {
             let (has_authentication, users_revision) = tail.users;
             let mut frame = Frame { events: Vec::new(), has_authentication, users_revision };
+            // What has arrived before a failure of the watch is still written: it may be etcd's last writes.
+            let mut failure = None;
             for response in arrivals.next().await.ok_or_else(Interruption::watch_ended)? {
-                for event in response?.events {
+                let events = match response {
+                    Ok(response) => response.events,
+                    Err(error) => {
+                        failure = Some(error);
+                        break;
+                    }
+                };
+                for event in events {
                     match known.pop_front() {
                         None => frame.events.push(event),
                         Some(own) if own == event => {}
@@ -268,6 +277,9 @@ impl Frames {
                 let frames = Arc::clone(self);
                 blocking(move || frames.append(&frame)).await?;
                 *tail = after;
+            }
+            if let Some(failure) = failure {
+                return Err(failure);
             }
         }
     }

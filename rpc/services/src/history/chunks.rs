@@ -289,8 +289,10 @@ impl VersionWalk {
     fn change(&self, view: &HistoryView, key: Bytes, at: RevisionPair) -> Result<Option<pb::Change>, Error> {
         // A deletion is mostly its key's newest version.
         let newest = view.get(&key, if self.deletions_only { RevisionPair::last_of(view.current()) } else { at })?;
-        let is_made_again = newest.as_ref().is_some_and(|newest| newest.place() > at);
-        let version = if is_made_again { view.get(&key, at)? } else { newest };
+        let (version, is_made_again) = match newest {
+            Some(later) if later.place() > at => (view.get(&key, at)?, repeated_deletion(view, &later)? != Some(at)),
+            newest => (newest, false),
+        };
         let is_wanted =
             |version: &PastVersion| version.place() == at && (version.is_deletion() || !self.deletions_only);
         let Some(version) = version.filter(is_wanted) else { return Ok(None) };
@@ -303,12 +305,26 @@ impl VersionWalk {
             }
         };
         let previous = view.get(&key, RevisionPair::last_of(Revision(at.main.0 - 1)))?;
+        if previous.as_ref().is_some_and(PastVersion::is_deletion) && repeated_deletion(view, &version)?.is_some() {
+            return Ok(None);
+        }
         let moment = Some(moment(view, at.main)?);
         // The previous value may be a delta from this one.
         let after = side(Some(&version))?;
         let change = self.on_unreadable.change(key, [side(previous.as_ref())?, after]);
         Ok(change.map(|change| pb::Change { moment, is_made_again, ..change }))
     }
+}
+
+/// The deletion that this version repeats. A replica has such a version at the end of a hole, for the watches from there.
+fn repeated_deletion(view: &HistoryView, version: &PastVersion) -> Result<Option<RevisionPair>, Error> {
+    if !version.is_deletion() {
+        return Ok(None);
+    }
+    let RevisionPair { main, sub } = version.place();
+    let before =
+        if sub > 0 { RevisionPair { main, sub: sub - 1 } } else { RevisionPair::last_of(Revision(main.0 - 1)) };
+    Ok(view.get(version.key(), before)?.filter(PastVersion::is_deletion).map(|deletion| deletion.place()))
 }
 
 impl ChangeChunks for VersionWalk {

@@ -305,7 +305,7 @@ impl HistoryRun<'_> {
         if last.lacks_old_value {
             return print(format_args!("revision {} has no undo: {NOT_KEPT}", last.moment.revision));
         }
-        if last.is_in_hole && last.kind != LastChangeKind::Deletion {
+        if last.is_in_hole && !last.has_deleted_value {
             return print(format_args!("revision {} has no undo: {IN_HOLE}", last.moment.revision));
         }
         let effect = match last.kind {

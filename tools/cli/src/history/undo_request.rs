@@ -253,11 +253,7 @@ impl HistoryRun<'_> {
             _ => last.revisions(self.client, &self.selection).await?,
         };
         let to = revisions.first() - 1;
-        // A deletion in a replica's hole brings the last value that the replica saw, and needs no state inside the hole.
-        let is_unseen_deletion = last.is_in_hole && last.kind == LastChangeKind::Deletion;
-        if !is_unseen_deletion || to < resolved.floor.unwrap_or_default().revision {
-            self.check_retained(to).await?;
-        }
+        self.check_retained(to).await?;
         let named = self.selection.of_key(key);
         let changes = ChosenChanges::of_revisions(self.client, &named, slice::from_ref(&named), &revisions).await?;
         if is_deleted {

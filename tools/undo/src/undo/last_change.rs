@@ -17,6 +17,8 @@ pub struct LastChange {
     pub headline: String,
     /// True if the value that the change has replaced or deleted is not kept.
     pub lacks_old_value: bool,
+    /// The change has removed the key, and the version before it is known.
+    pub has_deleted_value: bool,
     /// A replica has missed its revision.
     pub is_in_hole: bool,
     /// The later puts of a plain key that repeated its value, newest first. They are undone with it.
@@ -79,6 +81,7 @@ impl LastChange {
                 moment: moment.unwrap_or_default(),
                 headline: story.headline(),
                 lacks_old_value: story.change.before_is_not_kept,
+                has_deleted_value: before.is_some() && after.is_none(),
                 is_in_hole: story.change.is_in_hole,
                 repeats: Vec::new(),
                 key: key.clone(),
