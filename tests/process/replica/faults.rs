@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use kit::support::page::{Metrics, ask, ask_with};
-use kit::support::program::{Run, verify};
+use kit::support::program::{Run, sternpost, verify};
 use kit::support::server::{Server, free_port};
 use tokio::time::sleep;
 
@@ -126,16 +126,18 @@ async fn a_watch_gets_the_deletions_at_the_end_of_a_hole_and_the_history_lists_e
     }
     assert_eq!(deleted, ["k/again", "k/brief", "k/old"]);
 
-    for (key, revision) in [("k/again", 3), ("k/brief", 7), ("k/old", 5)] {
+    for (key, revisions) in [("k/again", &[3, 7][..]), ("k/brief", &[7]), ("k/old", &[5])] {
         let listing = replica.run(&format!("history {key} -o json")).unwrap();
-        let deletions = Vec::from_iter(listing.lines().filter(|line| line.contains("deleted")));
-        assert!(matches!(deletions[..], [one] if one.contains(&format!(r#""revision":{revision},"#))), "{listing}");
+        let changes = listing.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+        let deletions = changes.filter(|change| change["action"] == "deleted");
+        assert_eq!(Vec::from_iter(deletions.map(|change| change["revision"].as_i64().unwrap())), revisions, "{key}");
     }
     replica.client_command("history k/brief").run().check(0, "revision 7 has no undo");
     replica.client_command("undo --deleted --since 4 --prefix k/o --dry-run").run().check(0, "would write 1 key");
     replica.client_command("undo k/old --yes").run().check(0, "wrote 1 key");
-    let refused = replica.client_command("undo k/brief --yes").run();
-    assert_eq!(refused.status.code(), Some(1), "{}", refused.text());
+    for key in ["k/again", "k/brief"] {
+        replica.client_command(&format!("undo {key} --yes")).run().check(1, "has missed the last value");
+    }
     assert_eq!(source.run("get k/ --prefix").unwrap(), "k/old\n1\n");
     replica.terminate();
     assert!(replica.wait().await.success());
@@ -151,6 +153,27 @@ async fn the_last_revision_of_a_first_copy_is_undated() {
 
     let listing = replica.run("history a -o json").unwrap();
     assert!(listing.contains(r#""time":null"#), "{listing}");
+}
+
+#[tokio::test]
+async fn no_time_selects_the_undated_deletions_of_a_first_copy() {
+    let (mut source, _) = source().await;
+    run_all(&source, &["put a old", "del a"]);
+    // A file in etcd's format has no times.
+    let file = source.scratch().join("etcd.db");
+    let mut imported = Server::prepare(&["--history-retention=1h"]);
+    source.terminate();
+    assert!(source.wait().await.success());
+    sternpost("export etcd").arg(&file).arg("--data-dir").arg(source.data()).run().check(0, "");
+    sternpost("import etcd").arg(&file).arg("--data-dir").arg(imported.data()).run().check(0, "");
+    imported.start_again().await;
+    let replica = replica_of(&imported).await;
+    await_output(&replica, "status", "is healthy").await;
+
+    for server in [&imported, &replica] {
+        server.client_command("undo --deleted --since 1h --yes").run().check(1, "before the first known time");
+        server.client_command("undo --deleted --since 2 --dry-run").run().check(0, "would write 1 key");
+    }
 }
 
 /// A file `source.spool` whose one frame creates the key `k` at this revision, with the value `v`.

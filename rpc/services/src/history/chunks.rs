@@ -183,6 +183,8 @@ pub(super) struct VersionWalk {
     keys_only: bool,
     on_unreadable: OnUnreadable,
     left: u64,
+    /// Those of a replica.
+    holes: Vec<pb::Hole>,
 }
 
 type RevisionRange = (Bound<RevisionPair>, Bound<RevisionPair>);
@@ -230,7 +232,12 @@ impl VersionWalk {
             keys_only: request.keys_only,
             on_unreadable: OnUnreadable::asked(request.marks_corrupt, request.marks_not_kept),
             left: if request.limit == 0 { u64::MAX } else { request.limit },
+            holes: Vec::new(),
         }
+    }
+
+    pub(super) fn with_holes(self, holes: Vec<pb::Hole>) -> VersionWalk {
+        VersionWalk { holes, ..self }
     }
 
     /// Fills `found`. Returns the last revision pair that was searched, unless the window is done.
@@ -290,12 +297,17 @@ impl VersionWalk {
         // A deletion is mostly its key's newest version.
         let newest = view.get(&key, if self.deletions_only { RevisionPair::last_of(view.current()) } else { at })?;
         let (version, is_made_again) = match newest {
-            Some(later) if later.place() > at => (view.get(&key, at)?, repeated_deletion(view, &later)? != Some(at)),
+            Some(later) if later.place() > at => {
+                (view.get(&key, at)?, self.repeated_deletion(view, &later)? != Some(at))
+            }
             newest => (newest, false),
         };
         let is_wanted =
             |version: &PastVersion| version.place() == at && (version.is_deletion() || !self.deletions_only);
         let Some(version) = version.filter(is_wanted) else { return Ok(None) };
+        if self.repeated_deletion(view, &version)?.is_some() {
+            return Ok(None);
+        }
 
         let side = |version: Option<&PastVersion>| {
             if self.keys_only {
@@ -305,26 +317,25 @@ impl VersionWalk {
             }
         };
         let previous = view.get(&key, RevisionPair::last_of(Revision(at.main.0 - 1)))?;
-        if previous.as_ref().is_some_and(PastVersion::is_deletion) && repeated_deletion(view, &version)?.is_some() {
-            return Ok(None);
-        }
         let moment = Some(moment(view, at.main)?);
         // The previous value may be a delta from this one.
         let after = side(Some(&version))?;
         let change = self.on_unreadable.change(key, [side(previous.as_ref())?, after]);
         Ok(change.map(|change| pb::Change { moment, is_made_again, ..change }))
     }
-}
 
-/// The deletion that this version repeats. A replica has such a version at the end of a hole, for the watches from there.
-fn repeated_deletion(view: &HistoryView, version: &PastVersion) -> Result<Option<RevisionPair>, Error> {
-    if !version.is_deletion() {
-        return Ok(None);
+    /// The deletion that this version repeats. A replica stores one at the end of a hole, for the watches from there.
+    fn repeated_deletion(&self, view: &HistoryView, version: &PastVersion) -> Result<Option<RevisionPair>, Error> {
+        let main = version.place().main.0;
+        let hole = self.holes.iter().find(|hole| hole.first < main && main <= hole.last);
+        let Some(hole) = hole.filter(|_| version.is_deletion()) else { return Ok(None) };
+
+        let previous = view.get(version.key(), RevisionPair::last_of(Revision(main - 1)))?;
+        Ok(previous
+            .filter(PastVersion::is_deletion)
+            .map(|deletion| deletion.place())
+            .filter(|at| at.main.0 >= hole.first))
     }
-    let RevisionPair { main, sub } = version.place();
-    let before =
-        if sub > 0 { RevisionPair { main, sub: sub - 1 } } else { RevisionPair::last_of(Revision(main.0 - 1)) };
-    Ok(view.get(version.key(), before)?.filter(PastVersion::is_deletion).map(|deletion| deletion.place()))
 }
 
 impl ChangeChunks for VersionWalk {

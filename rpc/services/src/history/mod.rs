@@ -83,7 +83,8 @@ impl History for HistoryService {
 
     async fn versions(&self, request: Request<pb::VersionsRequest>) -> Answered<ChangeStream> {
         let (call, (keys, request)) = self.0.begin(request).await?;
-        self.stream(&call, keys, VersionWalk::new(&request, self.revision(request.upto))).await
+        let walk = VersionWalk::new(&request, self.revision(request.upto)).with_holes(self.holes());
+        self.stream(&call, keys, walk).await
     }
 
     async fn range(&self, request: Request<pb::RangeRequest>) -> Answered<ChangeStream> {
@@ -175,6 +176,10 @@ impl History for HistoryService {
 }
 
 impl HistoryService {
+    fn holes(&self) -> Vec<pb::Hole> {
+        self.0.config.state.replica_status().map(|replica| replica.holes).unwrap_or_default()
+    }
+
     fn revision(&self, asked: i64) -> Revision {
         if asked == 0 { self.0.keyspace.revision() } else { Revision(asked) }
     }
@@ -212,7 +217,7 @@ impl HistoryService {
 
         let range = keys.range.clone();
         let chunks = stream::try_unfold((self.clone(), keys, walk), |(service, keys, mut walk)| async move {
-            let holes = service.0.config.state.replica_status().map(|replica| replica.holes).unwrap_or_default();
+            let holes = service.holes();
             let read = service.read(move |view, permit| {
                 let evicted = view.gaps(&keys.range).filter(|gap| gap.is_evicted());
                 let lacks_busy_below = evicted.map(|gap| gap.begins.0).max().unwrap_or(0);

@@ -62,7 +62,7 @@ impl HistoryRequest<'_> {
         for pb::Hole { first, last } in holes.iter().filter(|hole| hole.last > from) {
             note(format_args!(
                 "the replica missed the revisions {first} to {last}: it has only the last put of each key there, \
-                 and lists all deletions at {first}; `sternpost undo KEY --to {} --changed` restores the state before",
+                 and lists the deletions of earlier keys at {first}; `sternpost undo KEY --to {} --changed` restores the state before",
                 first - 1
             ));
         }

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::slice;
 
 use bytes::Bytes;
+use tools_undo::pb;
 use tools_undo::when::{self, When};
 use tools_undo::{
     ChosenChanges, Dependents, HistoryExtent, KeySelection, LastChange, LastChangeKind, RevisionSet, UndoScope,
@@ -65,6 +66,26 @@ impl HistoryRun<'_> {
         }
     }
 
+    /// Refuses a time before an import or a replica's first copy. Their changes may be far older than that time.
+    async fn check_dated(&self, since: pb::Moment, resolved: &pb::ResolveResponse) -> Result<(), CommandError> {
+        let is_time = matches!(self.question.since, Some(When::TimeMs(_) | When::AgoMs(_)));
+        let has_changes = since.revision < resolved.now.unwrap_or_default().revision;
+        if !is_time || since.time_ms > 0 || !has_changes {
+            return Ok(());
+        }
+
+        let (first, _) = self.resolve_bounded("since", When::Revision(since.revision + 1), true).await?;
+        if first.time_ms > 0 {
+            return Ok(());
+        }
+        Err(format!(
+            "--since lies before the first known time, and the changes after revision {} may be older; \
+             give a later time, or a revision from `sternpost history --deleted`",
+            since.revision
+        )
+        .into())
+    }
+
     /// A key or an object in the cluster of the selection.
     pub(super) async fn find_word(&self, word: &str) -> Result<KeySelection, CommandError> {
         let KeyChoice { namespace, all_namespaces, .. } = self.question.keys;
@@ -121,6 +142,7 @@ impl HistoryRun<'_> {
     pub(super) async fn choose_deletions(&mut self) -> Result<UndoRequest, CommandError> {
         self.include_contents();
         let (since, resolved) = self.resolve_since().await?;
+        self.check_dated(since, &resolved).await?;
         if !self.selection.is_whole_store() {
             self.check_known(&resolved).await?;
         }
@@ -216,6 +238,9 @@ impl HistoryRun<'_> {
                 format!("nothing to undo: the history has no version of {label} before its last edit{advice}").into()
             );
         };
+        if last.is_unseen {
+            return Err(format!("nothing to undo: the replica has missed the last value of {label}").into());
+        }
         let moment = when::moment(last.moment);
         let before = last.moment.revision - 1;
         // With a moment, the same words would cover the objects of a namespace or definition too.

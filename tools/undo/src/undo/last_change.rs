@@ -21,6 +21,8 @@ pub struct LastChange {
     pub has_deleted_value: bool,
     /// A replica has missed its revision.
     pub is_in_hole: bool,
+    /// It deletes a key that was created in that hole.
+    pub is_unseen: bool,
     /// The later puts of a plain key that repeated its value, newest first. They are undone with it.
     repeats: Vec<i64>,
     key: Bytes,
@@ -83,6 +85,7 @@ impl LastChange {
                 lacks_old_value: story.change.before_is_not_kept,
                 has_deleted_value: before.is_some() && after.is_none(),
                 is_in_hole: story.change.is_in_hole,
+                is_unseen: story.change.is_in_hole && before.is_none() && after.is_none(),
                 repeats: Vec::new(),
                 key: key.clone(),
                 created: after.as_ref().map_or(0, |living| living.create_revision),
