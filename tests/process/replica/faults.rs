@@ -5,8 +5,9 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use kit::support::page::{Metrics, ask, ask_with};
-use kit::support::program::{Run, sternpost, verify};
+use kit::support::program::{Run, verify};
 use kit::support::server::{Server, free_port};
+use storage::{Change, ChangeKind, Environment, Import, Options, Revision, RevisionPair};
 use tokio::time::sleep;
 
 use super::{await_output, check_equal, connect, prepare_replica, replica_of, source};
@@ -157,15 +158,14 @@ async fn the_last_revision_of_a_first_copy_is_undated() {
 
 #[tokio::test]
 async fn no_time_selects_the_undated_deletions_of_a_first_copy() {
-    let (mut source, _) = source().await;
-    run_all(&source, &["put a old", "del a"]);
-    // A file in etcd's format has no times.
-    let file = source.scratch().join("etcd.db");
     let mut imported = Server::prepare(&["--history-retention=1h"]);
-    source.terminate();
-    assert!(source.wait().await.success());
-    sternpost("export etcd").arg(&file).arg("--data-dir").arg(source.data()).run().check(0, "");
-    sternpost("import etcd").arg(&file).arg("--data-dir").arg(imported.data()).run().check(0, "");
+    let mut import =
+        Import::begin(&imported.data(), Revision(-1), &Options::standard(), &Environment::system()).unwrap();
+    let put = ChangeKind::Put { create: Revision(2), version: 1, lease: 0, value: "old".into() };
+    for (main, kind) in [(Revision(2), put), (Revision(3), ChangeKind::Tombstone)] {
+        import.add(Change { key: "a".into(), at: RevisionPair { main, sub: 0 }, kind }).unwrap();
+    }
+    import.finish(Revision(3), &[]).unwrap();
     imported.start_again().await;
     let replica = replica_of(&imported).await;
     await_output(&replica, "status", "is healthy").await;

@@ -4,11 +4,10 @@ use std::collections::HashSet;
 use std::slice;
 
 use bytes::Bytes;
-use tools_undo::pb;
 use tools_undo::when::{self, When};
 use tools_undo::{
     ChosenChanges, Dependents, HistoryExtent, KeySelection, LastChange, LastChangeKind, RevisionSet, UndoScope,
-    UndoTarget,
+    UndoTarget, pb,
 };
 
 use super::HistoryRun;
