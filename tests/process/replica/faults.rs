@@ -165,7 +165,7 @@ async fn no_time_selects_the_undated_deletions_of_a_first_copy() {
     for (main, kind) in [(Revision(2), put), (Revision(3), ChangeKind::Tombstone)] {
         import.add(Change { key: "a".into(), at: RevisionPair { main, sub: 0 }, kind }).unwrap();
     }
-    import.finish(Revision(3), &[]).unwrap();
+    import.finish(Revision(5), &[]).unwrap();
     imported.start_again().await;
     let replica = replica_of(&imported).await;
     await_output(&replica, "status", "is healthy").await;
@@ -174,6 +174,9 @@ async fn no_time_selects_the_undated_deletions_of_a_first_copy() {
         server.client_command("undo --deleted --since 1h --yes").run().check(1, "before the first known time");
         server.client_command("undo --deleted --since 2 --dry-run").run().check(0, "would write 1 key");
     }
+
+    run_all(&imported, &["put b new", "del b"]);
+    imported.client_command("undo --deleted --since 1h --prefix b --dry-run").run().check(0, "would write 1 key");
 }
 
 /// A file `source.spool` whose one frame creates the key `k` at this revision, with the value `v`.

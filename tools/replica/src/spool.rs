@@ -267,7 +267,8 @@ impl Frames {
             }
 
             // The copy has the users of its snapshot, which must not guard the changes that follow a change of users.
-            if users_checked.is_none_or(|checked| checked.elapsed() >= USER_INTERVAL) {
+            // If etcd is lost before it answers, this frame is lost too.
+            if !frame.events.is_empty() && users_checked.is_none_or(|checked| checked.elapsed() >= USER_INTERVAL) {
                 users_checked = Some(Instant::now());
                 if auth_state(source).await? != tail.users {
                     return Err(Interruption::Stuck("its users have changed".to_owned()));

@@ -65,24 +65,28 @@ impl HistoryRun<'_> {
         }
     }
 
-    /// Refuses a time before an import or a replica's first copy. Their changes may be far older than that time.
-    async fn check_dated(&self, since: pb::Moment, resolved: &pb::ResolveResponse) -> Result<(), CommandError> {
+    /// Refuses a time that would select the deletions of an import or of a replica's first copy. They may be far older.
+    async fn check_dated(&self, since: pb::Moment, now: i64) -> Result<(), CommandError> {
         let is_time = matches!(self.question.since, Some(When::TimeMs(_) | When::AgoMs(_)));
-        let has_changes = since.revision < resolved.now.unwrap_or_default().revision;
-        if !is_time || since.time_ms > 0 || !has_changes {
+        if !is_time || since.time_ms > 0 || since.revision >= now {
             return Ok(());
         }
 
-        let (first, _) = self.resolve_bounded("since", When::Revision(since.revision + 1), true).await?;
-        if first.time_ms > 0 {
-            return Ok(());
+        let mut deletions = self.client.deletions(&self.selection.keys, since.revision + 1, now).await?;
+        while let Some(deletion) = deletions.next().await? {
+            let pb::Moment { revision, time_ms } = deletion.moment.unwrap_or_default();
+            if time_ms > 0 {
+                break;
+            }
+            if self.selection.has(&deletion.key) {
+                return Err(format!(
+                    "--since lies before the first known time, and the deletion at revision {revision} may be older; \
+                     give a later time, or a revision from `sternpost history --deleted`"
+                )
+                .into());
+            }
         }
-        Err(format!(
-            "--since lies before the first known time, and the changes after revision {} may be older; \
-             give a later time, or a revision from `sternpost history --deleted`",
-            since.revision
-        )
-        .into())
+        Ok(())
     }
 
     /// A key or an object in the cluster of the selection.
@@ -141,11 +145,11 @@ impl HistoryRun<'_> {
     pub(super) async fn choose_deletions(&mut self) -> Result<UndoRequest, CommandError> {
         self.include_contents();
         let (since, resolved) = self.resolve_since().await?;
-        self.check_dated(since, &resolved).await?;
         if !self.selection.is_whole_store() {
             self.check_known(&resolved).await?;
         }
         let now = resolved.now.unwrap_or_default().revision;
+        self.check_dated(since, now).await?;
         let until = match self.question.until {
             Some(until) => self.resolve("until", until).await?.0.revision,
             None => now,
