@@ -78,11 +78,12 @@ pub(crate) fn upload(server: &Server, flags: &str) -> i64 {
     number(&server.run(format!("backup now {flags}").trim()).unwrap(), "revision")
 }
 
-/// Expects a start to be refused with both ways on, and returns its last line.
+/// Expects a start to be refused with both ways on, and returns that line.
 pub(crate) async fn refusal_of(server: &mut Server) -> String {
     server.spawn();
     assert_eq!(server.answers_or_ends().await.and_then(|status| status.code()), Some(1), "{}", server.log());
-    let refusal = server.log().lines().last().unwrap().to_owned();
+    // A member may still warn of a peer that has ended at the same moment.
+    let refusal = server.log().lines().rfind(|line| !line.contains(" WARN ")).unwrap().to_owned();
     ["sternpost backup hand-over", "--new-store", "--no-backup"].iter().for_each(|part| check_has(&refusal, part));
     refusal
 }
