@@ -326,15 +326,18 @@ impl VersionWalk {
 
     /// The deletion that this version repeats. A replica stores one at the end of a hole, for the watches from there.
     fn repeated_deletion(&self, view: &HistoryView, version: &PastVersion) -> Result<Option<RevisionPair>, Error> {
+        if !version.is_deletion() {
+            return Ok(None);
+        }
         let main = version.place().main.0;
-        let hole = self.holes.iter().find(|hole| hole.first < main && main <= hole.last);
-        let Some(hole) = hole.filter(|_| version.is_deletion()) else { return Ok(None) };
+        let Some(hole) = self.holes.iter().find(|hole| hole.first < main && main <= hole.last) else { return Ok(None) };
 
-        let previous = view.get(version.key(), RevisionPair::last_of(Revision(main - 1)))?;
-        Ok(previous
-            .filter(PastVersion::is_deletion)
-            .map(|deletion| deletion.place())
-            .filter(|at| at.main.0 >= hole.first))
+        match view.get(version.key(), RevisionPair::last_of(Revision(main - 1)))? {
+            Some(previous) if previous.is_deletion() && previous.place().main.0 >= hole.first => {
+                Ok(Some(previous.place()))
+            }
+            _ => Ok(None),
+        }
     }
 }
 
