@@ -32,19 +32,19 @@ pub(crate) fn of_webpki(error: webpki::Error) -> Error {
         WebpkiError::UnknownIssuer => CertificateError::UnknownIssuer.into(),
         WebpkiError::InvalidSignatureForPublicKey => CertificateError::BadSignature.into(),
         WebpkiError::CaUsedAsEndEntity => {
-            refuse("it is the certificate of an authority, and not itself among the trusted ones")
+            refuse("it is the certificate of a CA, and not itself among the trusted ones")
         }
         WebpkiError::UnsupportedSignatureAlgorithmContext(_)
         | WebpkiError::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => refuse(
             "it is signed with an unsupported algorithm, such as SHA-1 or a key on P-224, or RSA-PSS with a salt of another length than its hash",
         ),
-        WebpkiError::EndEntityUsedAsCa => refuse("its issuer is not marked as an authority (basicConstraints CA:TRUE)"),
+        WebpkiError::EndEntityUsedAsCa => refuse("its issuer is not marked as a CA (basicConstraints CA:TRUE)"),
         WebpkiError::PathLenConstraintViolated | WebpkiError::MaximumPathDepthExceeded => {
-            refuse("its chain is longer than an authority allows")
+            refuse("its chain is longer than a CA allows")
         }
-        WebpkiError::NameConstraintViolation => refuse("it has a name that its authority may not issue"),
+        WebpkiError::NameConstraintViolation => refuse("it has a name that its CA may not issue"),
         WebpkiError::UnsupportedCriticalExtension => refuse(UNKNOWN_EXTENSION),
         WebpkiError::MalformedDnsIdentifier => refuse("a DNS name in it is malformed"),
-        _ => refuse("it is malformed, or breaks a rule of its authority; `openssl verify -x509_strict` may say which"),
+        _ => refuse("it is malformed, or breaks a rule of its CA; `openssl verify -x509_strict` may say which"),
     }
 }

@@ -38,7 +38,7 @@ pub enum RevocationError {
     #[error("not a list of revoked certificates in DER or PEM")]
     Malformed,
     /// No trusted key made its signature.
-    #[error("no trusted authority signed this list")]
+    #[error("no trusted CA signed this list")]
     UnknownSigner,
     /// It would lift revocations. The dates are its own, and that of its signer's list in use.
     #[error("the list of {0} is older than the list in use, of {1}")]

@@ -101,7 +101,7 @@ pub enum PeerRefusal {
     #[error("another server answers at this member's peer URLs; if this one is a copy, stop it")]
     Duplicate,
     /// The receiver has the token and the name of the member that the sender calls, and waits for a member entry.
-    #[error("the server there has no usable data, and waits for a seat")]
+    #[error("the server there has no usable data, and waits to join the cluster")]
     Vacant,
 }
 

@@ -17,9 +17,9 @@ impl Departure {
     /// The departure of a member that has committed entries which its cluster lacks.
     pub fn diverged(reason: &str) -> Departure {
         Departure::Diverged(format!(
-            "{}{reason}, so a majority has lost writes that this member has; save them with `sternpost export etcd`, from \
-             a folder in diverged/ if there is one; then remove the member, and add it again with an empty directory \
-             and --initial-cluster-state=existing",
+            "{}{reason}, so a quorum has lost writes that this member has; save them with `sternpost export etcd`, \
+             from a folder in diverged/ if there is one; then remove the member, and add it again with an empty \
+             directory and --initial-cluster-state=existing",
             StartBan::DIVERGED
         ))
     }
@@ -110,7 +110,7 @@ impl RaftNode {
                 "remove the member, and add it again with an empty directory and --initial-cluster-state=existing";
             return Departure::Failed(format!("{reason}; {advice} ({error})"));
         }
-        error!("{reason}; this member gives its data up, and fetches the state of another");
+        error!("{reason}; this member resyncs: it replaces its data by a snapshot transfer");
         Departure::Behind
     }
 

@@ -14,7 +14,7 @@ impl RaftNode {
     /// Stops taking part in Raft. A leader first tells another voter to campaign. The view then shows no leader.
     pub(super) fn fall_silent(&mut self, around: &mut impl Surroundings) {
         self.is_silent = true;
-        warn!("no space for the log: this member takes no part in the cluster until its volume has room");
+        warn!("no space for the log: this member takes no part in the cluster until its volume has free space");
         // This leader sends no further entry, so it prefers a successor that already has the whole log.
         if let Some(successor) = self.best_successor(self.raw.raft.raft_log.last_index()).filter(|_| self.leads()) {
             let order =
@@ -38,7 +38,7 @@ impl RaftNode {
 
     fn check_for_space(&mut self) -> Result<(), Departure> {
         if self.store.try_refused_write()? {
-            info!("the log has room again");
+            info!("the log has disk space again");
             let table = self.store.table();
             check_table(&table, self.settings.id)?;
             self.raw = RaftAdapter::new(self.settings, &self.store)?;

@@ -318,7 +318,7 @@ impl RaftStore {
     pub fn start_at(&self, flushed: Position) -> Result<(), Error> {
         let hard = self.hard();
         if self.awaits_state() {
-            let reason = "this member has given its data up, and needs the state of another member".to_owned();
+            let reason = "this member has begun a resync, and needs a snapshot transfer".to_owned();
             return Err(Error::WalMismatch { position: flushed, reason });
         }
         if hard.term == 0 || self.index().term(flushed.0).is_none() {

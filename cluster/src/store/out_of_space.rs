@@ -38,7 +38,7 @@ impl RaftStore {
                 written => return written,
             }
             if !std::mem::replace(&mut warned, true) {
-                warn!("no space for the log: this member waits until the volume has room");
+                warn!("no space for the log: this member waits until the volume has free space");
             }
             std::thread::sleep(FULL_PAUSE);
         }

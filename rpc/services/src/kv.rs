@@ -128,7 +128,7 @@ impl KvService {
             // The thread owns the permit, because it keeps waiting if the client disconnects.
             let _permit = permit;
             match context.keyspace.maintenance().wait_swept(revision) {
-                Err(Error::NoSpace) => warn!(%revision, "no room to remove what was compacted yet"),
+                Err(Error::NoSpace) => warn!(%revision, "no disk space to remove what was compacted yet"),
                 swept => swept?,
             }
             Ok(())

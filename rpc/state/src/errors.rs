@@ -48,7 +48,8 @@ impl RequestErrors {
         match error {
             Error::NoSpace if self.is_no_space_warning_due(Instant::now()) => {
                 warn!(
-                    "no space: puts and lease grants are refused until there is room again; `sternpost status` shows the space and the alarms"
+                    "no space: puts and lease grants are refused until space is free again; \
+                     `sternpost status` shows the space and the alarms"
                 );
             }
             Error::Io { .. } if self.is_directory_lost.load(Ordering::Relaxed) => {}

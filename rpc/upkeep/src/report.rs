@@ -63,7 +63,7 @@ pub async fn run(
             keyspace.maintenance().take_slow_writes().iter().for_each(log_slow_writes);
             let now = keyspace.server().meters().wal.sync.read();
             if let Some(above_seconds) = slowest_since(&before, &now).filter(|bound| *bound >= SLOW_SYNC_SECONDS) {
-                warn!(above_seconds, "slow sync of the log: all writes waited for the disk");
+                warn!(above_seconds, "slow fsync of the log: all writes waited for the disk");
             }
             before = now;
 

@@ -48,7 +48,7 @@ pub(super) fn ui(
         let Address::Tcp(address) = endpoint.address else { continue };
         if !(address.ip().is_loopback() || endpoint.tls && is_given(matches, "trusted-ca-file")) {
             obstacles.refuse(format!(
-                "--listen-ui-urls={endpoint}: beyond loopback the page needs https:// and --trusted-ca-file"
+                "--listen-ui-urls={endpoint}: beyond loopback the web UI needs https:// and --trusted-ca-file"
             ));
         }
         hosts.push(address.ip().to_string());

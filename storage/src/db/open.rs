@@ -46,7 +46,7 @@ pub(super) fn create_file(
 /// Makes the name of a file durable.
 pub(super) fn sync_directory(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<(), Error> {
     let directory = path.parent().unwrap_or(Path::new("."));
-    fs.sync_dir(directory).map_err(|error| Error::io(format!("syncing {}", directory.display()), &error))
+    fs.sync_dir(directory).map_err(|error| Error::io(format!("fsync of {}", directory.display()), &error))
 }
 
 /// Opens an existing database file. Refuses an empty or foreign file before redb sees it: redb would initialise an
@@ -200,7 +200,7 @@ pub(super) fn db(
 /// Checks that the volume has `worst_bytes` free. Nothing is allocated here, because redb controls the file's length.
 /// The backend allocates blocks a step ahead of redb's writes, from the rest of the free space.
 pub(super) fn reserve(fs: &Arc<dyn FileSystem>, path: &Path, backend: &Backend, worst_bytes: u64) -> Result<(), Error> {
-    let doing = || format!("looking for room for {}", path.display());
+    let doing = || format!("checking the disk space for {}", path.display());
     let free = fs.volume(path).map_err(|error| Error::io(doing(), &error))?.free;
     backend.allow_ahead(free.checked_sub(worst_bytes).ok_or(Error::NoSpace)?);
     Ok(())

@@ -391,7 +391,7 @@ impl Directory {
     }
 
     fn sync(&self) -> Result<(), Error> {
-        self.fs.sync_dir(&self.path).map_err(|error| Error::io(format!("sync {}", self.path.display()), &error))
+        self.fs.sync_dir(&self.path).map_err(|error| Error::io(format!("fsync {}", self.path.display()), &error))
     }
 }
 

@@ -185,11 +185,11 @@ fn advice_on_etcd(fs: &dyn FileSystem, path: &Path, etcd_dir: &Path) -> String {
     let import = format!("it holds the data of an etcd; {command} makes a data directory of it");
     if etcd_dir != path {
         return format!(
-            "{import}, and --adopt-etcd-data with --data-dir {} takes it over in place",
+            "{import}, and --adopt-etcd-data with --data-dir {} migrates it in place",
             quoted_path(etcd_dir)
         );
     }
-    HandBack::ways_on(fs, path).unwrap_or_else(|| format!("{import}, and --adopt-etcd-data takes it over in place"))
+    HandBack::ways_on(fs, path).unwrap_or_else(|| format!("{import}, and --adopt-etcd-data migrates it in place"))
 }
 
 /// The database file, or else a file of a WAL.

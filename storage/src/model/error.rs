@@ -234,7 +234,7 @@ impl fmt::Display for Error {
             Error::ReadOnlyReplica => write!(f, "the store is a read-only replica of an etcd"),
             Error::NoSpace => write!(f, "no space left for more data"),
             Error::NoRoomToShrink { needed, free } => {
-                write!(f, "no room to rewrite the database file: {needed} bytes needed, {free} free")
+                write!(f, "no disk space to rewrite the database file: {needed} bytes needed, {free} free")
             }
             Error::ShrinkFailed { reason } => write!(f, "the database file was not rewritten: {reason}"),
             Error::CorruptAlarm => write!(f, "a CORRUPT alarm is raised"),

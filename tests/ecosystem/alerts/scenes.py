@@ -198,7 +198,7 @@ def slow_disk():
     with Server("--metrics=extensive", delay_ms=1100) as server:
         server.line(r"(?s)sternpost starts.*opening the data directory.*recovered.*listening")
         assert server.put("a", 1)
-        server.line("slow sync of the log")
+        server.line("slow fsync of the log")
         server.line("request took too long")
         expect(
             "slow disk", server.page(), ["etcdHighFsyncDurations", "etcdHighCommitDurations", "etcdGRPCRequestsSlow"]

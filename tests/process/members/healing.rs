@@ -60,7 +60,7 @@ async fn a_member_with_another_database_file_fetches_a_copy_before_it_serves() {
     std::fs::copy(fork.data().join("base.redb"), fleet.servers[odd].data().join("base.redb")).unwrap();
     fleet.start(&[odd]).await;
     assert_eq!(fleet.get(odd, "a").await.unwrap(), "right");
-    assert!(fleet.servers[odd].log().contains("differs from the majority"));
+    assert!(fleet.servers[odd].log().contains("differs from a quorum"));
     Metrics::reach(&fleet.servers[odd].url(), "sternpost_member_diverged_folders", 1.0).await;
     fleet.put(leader, "c", "").await;
     fleet.check_equal(&[0, 1, 2]).await;

@@ -68,7 +68,7 @@ async fn with_rejoin_two_members_that_miss_their_data_wait() {
 
     // A directory from `hand-back` migrates without waiting for the others.
     fleet.servers[2].spawn();
-    fleet.servers[2].await_line("took over the data directory of etcd").await;
+    fleet.servers[2].await_line("migrated the data directory of etcd").await;
     fleet.servers[0].await_line("the cluster has no leader").await;
 }
 

@@ -82,13 +82,13 @@ async fn a_starting_member_holds_grpc_clients_while_the_others_may_serve() {
     let mut fleet = with_first_cut_off(&[]).await;
     fleet.servers[0].spawn();
     assert!(holds_grpc_clients(&fleet.servers[0]).await);
-    fleet.await_readiness(0, "waits for a majority").await;
+    fleet.await_readiness(0, "waits for a quorum").await;
 
     let url = fleet.servers[0].url();
     for page in ["/livez", "/health?serializable=true", "/metrics"] {
         assert_eq!(ask(&url, "GET", page).await.0, 200, "{page}");
     }
-    check_commands(&format!("--endpoints {url}"), "waits for a majority");
+    check_commands(&format!("--endpoints {url}"), "waits for a quorum");
     let both = format!("put c 3 --endpoints {url},{}", fleet.servers[1].url());
     tokio::task::block_in_place(|| sternpost(&both).run().printed());
     // The commands have outlasted the member's first probes of the others.
@@ -110,8 +110,8 @@ async fn with_tls_a_starting_member_holds_grpc_and_answers_a_probe_that_offers_b
     server.give(&[&cert, &key]);
     server.listen_too(format!("https://{address}"));
     server.spawn();
-    server.await_line("waiting for a majority").await;
-    fleet.await_readiness(0, "waits for a majority").await;
+    server.await_line("waiting for a quorum").await;
+    fleet.await_readiness(0, "waits for a quorum").await;
 
     let shake_hands = async |protocols: &[&str]| {
         let mut config = ca.client_config(None);
@@ -132,7 +132,7 @@ async fn with_tls_a_starting_member_holds_grpc_and_answers_a_probe_that_offers_b
     probe.read_exact(&mut status_line).await.unwrap();
     assert_eq!(&status_line, b"HTTP/1.1 200");
 
-    check_commands(&format!("--endpoints https://{address} {cacert}"), "waits for a majority");
+    check_commands(&format!("--endpoints https://{address} {cacert}"), "waits for a quorum");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -141,7 +141,7 @@ async fn a_member_that_waits_under_rejoin_holds_grpc_clients() {
     // A request for a seat has no URL, so it passes the cut. Without a quorum, nobody can grant it.
     fleet.servers[2].kill();
     std::fs::remove_dir_all(fleet.servers[0].data()).unwrap();
-    fleet.start_waiting(0, "waiting for a seat").await;
+    fleet.start_waiting(0, "waiting to join the cluster").await;
 
     assert!(holds_grpc_clients(&fleet.servers[0]).await);
     // The stage alternates between asking the others and waiting.
@@ -158,7 +158,7 @@ async fn a_member_without_a_majority_is_alive_and_not_ready() {
     supervisor.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     fleet.servers[0].limit(Some(format!("export NOTIFY_SOCKET={}", socket.display())));
     fleet.servers[0].spawn();
-    fleet.servers[0].await_line("waiting for a majority").await;
+    fleet.servers[0].await_line("waiting for a quorum").await;
     await_settings(&fleet.servers[0]).await;
 
     let url = fleet.servers[0].url();
@@ -167,7 +167,7 @@ async fn a_member_without_a_majority_is_alive_and_not_ready() {
     }
     assert!(ask(&url, "GET", "/metrics").await.1.contains("\netcd_server_has_leader 0\n"));
     let (code, text) = ask(&url, "GET", "/readyz").await;
-    assert!(code == 503 && text.contains("not ready: the server waits for a majority"), "{text}");
+    assert!(code == 503 && text.contains("not ready: the server waits for a quorum"), "{text}");
     check_refusal(fleet.client(0).await.status().await, "not ready");
     assert_eq!(fleet.servers[0].run("member list --consistency s").unwrap().lines().count(), 3);
     assert!(Metrics::of(&url).await.value("etcd_server_proposals_committed_total") > 0.0);

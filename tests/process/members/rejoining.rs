@@ -114,7 +114,7 @@ async fn two_wiped_members_found_no_second_cluster_and_return_to_a_forced_surviv
     fleet.start_waiting(0, "known to be empty: m2 at").await;
     fleet.servers[2].spawn();
     fleet.check_waits(0, "the cluster has no leader").await;
-    assert!(fleet.resize(1, "0s").await.is_err_and(|why| why.contains("m0: it waits for a seat")));
+    assert!(fleet.resize(1, "0s").await.is_err_and(|why| why.contains("m0: it waits to join")));
 
     fleet.servers[2].kill();
     fleet.servers.iter_mut().for_each(|server| server.give(&["--force-new-cluster-on=m2"]));
@@ -328,7 +328,7 @@ async fn a_directory_with_remains_of_a_store_completes_no_quorum_of_an_empty_clu
     std::fs::create_dir_all(fleet.servers[1].data().join("replaced/1")).unwrap();
 
     fleet.servers[0].spawn();
-    fleet.servers[0].await_line("waiting for a majority").await;
+    fleet.servers[0].await_line("waiting for a quorum").await;
     fleet.check_no_start(1, "replaced is left of an earlier store").await;
 
     let all = fleet.initial_cluster();

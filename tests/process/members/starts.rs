@@ -200,7 +200,7 @@ async fn force_is_refused_beside_a_majority_and_without_a_state() {
     let mut fleet = Fleet::bootstrap("http", &[]).await;
     fleet.stop(0).await;
     fleet.servers[0].give(&["--force-new-cluster"]);
-    fleet.check_no_start(0, "refused while a majority answers").await;
+    fleet.check_no_start(0, "refused while a quorum answers").await;
     // A supervisor's next try must not force, even while the others are away.
     fleet.stop(1).await;
     fleet.stop(2).await;
@@ -212,7 +212,7 @@ async fn force_is_refused_beside_a_majority_and_without_a_state() {
     let note = fleet.servers[0].data().join("forced");
     std::fs::remove_file(&note).unwrap();
     fleet.servers[0].give(&["--replicated=false"]);
-    fleet.check_no_start(0, "refused while a majority answers").await;
+    fleet.check_no_start(0, "refused while a quorum answers").await;
     std::fs::remove_file(&note).unwrap();
     std::fs::remove_file(fleet.servers[0].data().join("base.redb")).unwrap();
     fleet.servers[0].give(&["--replicated"]);

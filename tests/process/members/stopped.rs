@@ -59,7 +59,7 @@ async fn the_export_of_a_killed_leader_has_every_write_that_it_acknowledged() {
 
     let Export { summary, warnings, restored } = export(&fleet.servers[leader]).await;
     assert!(summary.contains(" keys=5 ") && summary.contains(" raft_index="), "{summary}");
-    assert!(warnings.contains("export a majority of the members"), "{warnings}");
+    assert!(warnings.contains("export a quorum of the members"), "{warnings}");
     let mut client = Client::connect([restored.url()], None).await.unwrap();
     let found = client.get("k", Some(GetOptions::new().with_prefix())).await.unwrap();
     assert_eq!(found.kvs().iter().map(|kv| kv.value()).collect::<Vec<_>>(), [b"acknowledged"; 5]);

@@ -40,11 +40,13 @@ pub(super) async fn health(
         now_seconds: keyspace.server().wall_ms() / 1000,
     };
     let why_read_only = if replica.is_some() {
-        Some("This page undoes nothing, because the server is a replica. In a terminal, sternpost undo writes to etcd.")
+        Some(
+            "The web UI undoes nothing, because the server is a replica. In a terminal, sternpost undo writes to etcd.",
+        )
     } else if !server.settings.may_write {
-        Some("This page undoes nothing, because the server runs without --ui-write. Use sternpost undo in a terminal.")
+        Some("The web UI undoes nothing, because the server runs without --ui-write. Use sternpost undo in a terminal.")
     } else if !ui_user.may_write {
-        Some("This page undoes nothing, because your roles may write no key.")
+        Some("The web UI undoes nothing, because your roles may write no key.")
     } else {
         None
     };

@@ -97,7 +97,7 @@ impl Membership {
             let is_short = self.keyspace.maintenance().is_volume_short();
             match (std::mem::replace(&mut was_short, is_short), is_short) {
                 (false, true) => warn!("{VOLUME_SHORT}"),
-                (true, false) => info!("the volume of this member has room for puts again"),
+                (true, false) => info!("the volume of this member has space for puts again"),
                 _ => {}
             }
 

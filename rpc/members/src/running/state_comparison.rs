@@ -133,12 +133,12 @@ impl Membership {
             Verdict::Outvoted if self.is_on_probation.load(Ordering::Relaxed) => {
                 self.handle.depart(Departure::diverged(&format!("after its resync it differs again in {subject}")));
             }
-            Verdict::Outvoted => self.handle.start_over(format!("this member differs from the majority in {subject}")),
+            Verdict::Outvoted => self.handle.start_over(format!("this member differs from a quorum in {subject}")),
             Verdict::Undecided => {
-                error!(subject, "members differ; start the missing ones, so that a majority can decide")
+                error!(subject, "members differ; start the missing ones, so that a quorum can decide")
             }
             Verdict::Split => {
-                error!(subject, "members differ, and no majority agrees; keep one with --force-new-cluster");
+                error!(subject, "members differ, and no quorum agrees; keep one with --force-new-cluster");
                 let alarm = Alarm { member: self.id(), kind: AlarmKind::Corrupt };
                 // The next comparison tries again.
                 drop(self.in_time(self.keyspace.server().set_alarm(alarm, true)).await);

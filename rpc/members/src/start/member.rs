@@ -143,7 +143,12 @@ pub(crate) fn serve(
     });
     let name = member.peers.settings.name.as_str();
     for listener in &listeners {
-        info!(address = %listener.endpoint(), member = format_args!("{:x}", node.id.0), name, "waiting for a majority of members");
+        info!(
+            address = %listener.endpoint(),
+            member = format_args!("{:x}", node.id.0),
+            name,
+            "waiting for a quorum of members"
+        );
     }
 
     own_certificate::mark_checked(&dir);
@@ -211,7 +216,7 @@ pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>
     let log = SharedLog { id: WalId(own.cluster), store, member: None };
     directory.become_single(Box::new(log)).map_err(|error| match error {
         Error::NoSpace => StartError::refused(
-            "--replicated=false: the volume has no room to move the data of raft/ into base.redb; \
+            "--replicated=false: the volume has no space to move the data of raft/ into base.redb; \
              free some space, or start without that flag",
         ),
         other => other.into(),

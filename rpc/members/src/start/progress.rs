@@ -39,12 +39,12 @@ impl fmt::Display for StartStage {
             StartStage::Restoring => f.write_str("restores its backup"),
             StartStage::AwaitingCallers => f.write_str("makes sure that no cluster expects a member at its peer URLs"),
             StartStage::Inquiring => f.write_str("asks the other members"),
-            StartStage::AwaitingMemberEntry(why) => write!(f, "waits for a seat in the cluster: {why}"),
+            StartStage::AwaitingMemberEntry(why) => write!(f, "waits to join the cluster: {why}"),
             StartStage::Pausing => f.write_str("waits to fetch the state of another member again"),
             StartStage::Copying { bytes } => {
                 write!(f, "copies the state of another member, {} so far", text::size::text(*bytes))
             }
-            StartStage::AwaitingQuorum => f.write_str("waits for a majority of members, and catches up with it"),
+            StartStage::AwaitingQuorum => f.write_str("waits for a quorum of members, and catches up with it"),
         }
     }
 }

@@ -14,8 +14,8 @@ use crate::context::Context;
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
 const UNKNOWN: &str = "the quota or the volume is full; `sternpost status` shows what takes the space";
-const ONLY_THE_ALARM: &str = "the alarm NOSPACE is raised, although this server has room; `sternpost status` shows which \
-    member raised it, and `sternpost alarm disarm` clears an alarm that outlasts its cause";
+const ONLY_THE_ALARM: &str = "the alarm NOSPACE is raised, although this server has space; `sternpost status` \
+    shows which member raised it, and `sternpost alarm disarm` clears an alarm that outlasts its cause";
 
 impl Context {
     /// etcd's error for a full store, with the cause and the next step beside it.

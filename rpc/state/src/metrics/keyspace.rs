@@ -105,13 +105,13 @@ fn disk(status: &Status, stats: &Metrics, meters: &Meters) -> Vec<MetricFamily> 
             "Pages in use, and about what changes on their way there will take.",
             status.used_bytes,
         ),
-        histogram("etcd_disk_wal_fsync_duration_seconds", "Syncing the log.", &meters.wal.sync),
+        histogram("etcd_disk_wal_fsync_duration_seconds", "Fsyncs of the log.", &meters.wal.sync),
         histogram("etcd_disk_wal_write_duration_seconds", "Writing to the log.", &meters.wal.write),
         gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the log.", &meters.wal.bytes),
         // Flushes are long on purpose and delay no request, so they must not trigger etcd's rule for slow commits.
         histogram(
             "etcd_disk_backend_commit_duration_seconds",
-            "Commits that requests wait for: syncs of the log.",
+            "Commits that requests wait for: fsyncs of the log.",
             &meters.wal.sync,
         ),
         counter("etcd_debugging_mvcc_db_compaction_keys_total", "Versions that compaction dropped.", dropped),

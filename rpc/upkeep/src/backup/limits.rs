@@ -31,7 +31,7 @@ pub(super) fn check_pin(work: &BackupWork, pin: &ChangeHold, written_bytes: u64)
         return Err(format!("{waiting} bytes wait for the bucket, more than --backup-max-lag-bytes"));
     }
     if waiting > keyspace.maintenance().data_limit().bytes.saturating_sub(keyspace.status().used_bytes) {
-        return Err("the changes that wait for the bucket take the room that puts need".to_owned());
+        return Err("the changes that wait for the bucket take the space that puts need".to_owned());
     }
     if pin.revision() < work.shared.read(|state| state.must_release) {
         return Err("a physical compaction, a defrag or forget could not wait for the bucket".to_owned());

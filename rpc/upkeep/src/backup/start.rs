@@ -79,7 +79,7 @@ impl WriterStart {
             let verdict = AdmissionAttempt { work: &work, context, diverged }.run()?;
             let to = &work.settings.bucket;
             if matches!(verdict, Verdict::Writes(_)) && to.shares_disk_with(&work.dir) {
-                warn!(%to, "the backup lies on the disk of the data directory: it takes its room, and is lost with it");
+                warn!(%to, "the backup lies on the disk of the data directory: it uses its space, and is lost with it");
             }
             Ok(verdict)
         })

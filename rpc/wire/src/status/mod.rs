@@ -58,7 +58,9 @@ fn parts(error: &Error) -> (Code, &'static str) {
         Error::WatchIdTaken(_) => (Code::InvalidArgument, "mvcc: duplicate watch ID provided on the WatchStream"),
         Error::WatchStartNegative(_) => (Code::OutOfRange, COMPACTED),
         Error::NoSpace => (Code::ResourceExhausted, NO_SPACE),
-        Error::NoRoomToShrink { .. } => (Code::ResourceExhausted, "sternpost: no room to rewrite the database file"),
+        Error::NoRoomToShrink { .. } => {
+            (Code::ResourceExhausted, "sternpost: no disk space to rewrite the database file")
+        }
         Error::ShrinkFailed { .. } => (Code::Internal, "sternpost: the database file was not rewritten"),
         Error::ReadOnlyReplica => (Code::FailedPrecondition, "sternpost: this is a read-only replica"),
         Error::CorruptAlarm => (Code::DataLoss, CORRUPT),
@@ -623,7 +625,7 @@ mod tests {
     fn a_rewrite_that_is_given_up_says_so() {
         let needed = 2;
         let free = 1;
-        let no_space = "sternpost: no room to rewrite the database file: 2 bytes needed, 1 free";
+        let no_space = "sternpost: no disk space to rewrite the database file: 2 bytes needed, 1 free";
         check(Error::NoRoomToShrink { needed, free }, Code::ResourceExhausted, no_space);
         let failed = Error::ShrinkFailed { reason: "gone".to_owned() };
         check(failed, Code::Internal, "sternpost: the database file was not rewritten: gone");

@@ -266,7 +266,7 @@ impl Db {
 
     /// The bytes that are free where the file is. Errors: `Io`.
     pub(crate) fn free_bytes(&self) -> Result<u64, Error> {
-        let doing = || format!("looking for room for {}", self.file.display());
+        let doing = || format!("checking the disk space for {}", self.file.display());
         self.fs.volume(&self.file).map(|volume| volume.free).map_err(|error| Error::io(doing(), &error))
     }
 }

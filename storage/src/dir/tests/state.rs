@@ -47,9 +47,9 @@ fn only_the_leftovers_of_a_start_and_hidden_files_allow_a_restore() {
 
 #[test]
 fn the_advice_on_the_files_of_an_etcd_fits_their_place() {
-    let inner = format!("--adopt-etcd-data with --data-dir {} takes it", dir().join("default.etcd").display());
+    let inner = format!("--adopt-etcd-data with --data-dir {} migrates it", dir().join("default.etcd").display());
     for (paths, advice) in [
-        (&["member/snap/db"][..], "and --adopt-etcd-data takes it over"),
+        (&["member/snap/db"][..], "and --adopt-etcd-data migrates it in place"),
         (&["default.etcd/member/snap/db"], &inner),
         (&["member/snap/db", "sternpost-data/identity"], "undo the hand-back"),
         (&["member", "handing-back/member/snap/db", "sternpost-data/identity"], "run `sternpost hand-back` again"),

@@ -255,7 +255,7 @@ pub(crate) fn start(
     let frames_replayed = accepted.inspect_err(|_| shared.db().halt())?;
     shared.db().keep_verdict(verdict_note);
     space::measure(&shared)
-        .map_err(|error| Error::io(format!("looking for room beside {}", shared.volume.path.display()), &error))?;
+        .map_err(|error| Error::io(format!("checking the space beside {}", shared.volume.path.display()), &error))?;
     shared.lease_clock.start(&state.leases, state.applied.time_ms, environment.clock.monotonic());
     if shared.published().sources.db.has_feature(db::Feature::Replica) {
         shared.lease_clock.leave_to_source();

@@ -284,7 +284,7 @@ impl MemberDirectory {
         self.directory.remove_leftovers()?;
         let path = self.directory.path();
         let volume = self.environment.fs.volume(path);
-        Ok(volume.map_err(|error| Error::io(format!("look for room in {}", path.display()), &error))?.free)
+        Ok(volume.map_err(|error| Error::io(format!("check the space in {}", path.display()), &error))?.free)
     }
 
     /// Replaces the database file by the state of another member. `arrived` runs when all of it is on the disk, before

@@ -312,7 +312,7 @@ impl RecoveryPlan {
             fs.remove(path).map_err(|error| error_at("removing", path, &error))?;
         }
         let spares = spares::find(fs, dir, wal, spare_bytes)?;
-        fs.sync_dir(dir).map_err(|error| error_at("syncing", dir, &error))?;
+        fs.sync_dir(dir).map_err(|error| error_at("fsync of", dir, &error))?;
         let Some(active) = self.segments.last() else { return Ok(spares) };
         failpoint!(CutTail, Err);
         if let Some(range) = &self.cut {

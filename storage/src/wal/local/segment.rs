@@ -273,7 +273,7 @@ fn make(fs: &dyn FileSystem, dir: &Path, header: Header, path: PathBuf) -> Resul
     let segment = Segment { header, path, file, written: FRAMES_AT };
     segment.finish().map_err(NoSegment::Failed)?;
     failpoint!(SegmentName, |error| Err(NoSegment::Failed(error)));
-    fs.sync_dir(dir).map_err(|error| failed("syncing", dir, &error))?;
+    fs.sync_dir(dir).map_err(|error| failed("fsync of", dir, &error))?;
     Ok(segment)
 }
 
@@ -317,7 +317,7 @@ impl Segment {
 
     /// Syncs the allocation before writing the header, so a file shorter than its header says must have been truncated.
     fn finish(&self) -> Result<(), Error> {
-        self.file.sync().map_err(|error| error_at("syncing", &self.path, &error))?;
+        self.file.sync().map_err(|error| error_at("fsync of", &self.path, &error))?;
         self.write_header()
     }
 
@@ -326,7 +326,7 @@ impl Segment {
         if !self.file.is_on_disk(0, &self.header.encode()) {
             return self.write_header();
         }
-        self.file.sync().map_err(|error| error_at("syncing", &self.path, &error))
+        self.file.sync().map_err(|error| error_at("fsync of", &self.path, &error))
     }
 
     /// Writes the header and makes it durable.

@@ -15,7 +15,7 @@ import (
 )
 
 // tookOver is in the log after the last step.
-const tookOver = "took over the data directory"
+const tookOver = "migrated the data directory"
 
 // steps are the calls before which the program is killed. Each step of the take-over ends with one of them. strace counts
 // each call by itself, and ignores a name with ? that the machine lacks.

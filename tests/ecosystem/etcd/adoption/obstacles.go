@@ -411,7 +411,7 @@ func goneSupplier(t *trial, version servers.Version) {
 	gone, rest := c[0], c[1:]
 	gone.startSternpost()
 	rest.each((*node).startWithoutSpace)
-	t.awaitLine(gone.process, "took over the data directory")
+	t.awaitLine(gone.process, "migrated the data directory")
 	c.each((*node).kill)
 
 	rest.each((*node).startSternpost)

@@ -17,7 +17,7 @@ etcdutl snapshot status before.db
 
 stop a
 block adopt "FLAGS=$(flags a)" 2>>a.log
-await grep -q 'took over the data directory of etcd' a.log
+await grep -q 'migrated the data directory of etcd' a.log
 writer_goes_on
 stop_writer
 check_writes

@@ -52,7 +52,7 @@ writer_goes_on
 as_the_unit b c
 ls a.killed b.killed c.killed
 healthy a b c
-same "$(grep -l '"took over the data directory of etcd' ./?.log | wc -l)" 3
+same "$(grep -l '"migrated the data directory of etcd' ./?.log | wc -l)" 3
 block verify >verified
 shows_migration verified
 writer_goes_on

@@ -78,10 +78,10 @@ async fn a_failure_of_tls_names_its_cause_and_the_next_step() {
         (secure.clone(), "TLS"),
         (format!("{clear} --cacert ca"), "write http://"),
         (format!("{secure} --cacert ca"), "give --cert and --key"),
-        (format!("{secure} --cacert other-ca"), "no authority in --cacert=other-ca issued it"),
+        (format!("{secure} --cacert other-ca"), "no CA in --cacert=other-ca issued it"),
         (format!("localhost:{port} --cacert ca"), "it is for [127.0.0.1], not for localhost"),
         (own("old"), "--cert=old.crt: it has expired"),
-        (own("foreign"), "--cert=foreign.crt: give one from an authority in its --trusted-ca-file"),
+        (own("foreign"), "--cert=foreign.crt: give one from a CA in its --trusted-ca-file"),
     ] {
         for line in ["history a", "snapshot save file", "health"] {
             let line = format!("{line} --endpoints {flags}");

@@ -131,7 +131,7 @@ fn warnings(log: &StoppedLog) -> Vec<String> {
     }
     let mut warnings = vec![
         "this is the copy of one member, and lacks any write that the others acknowledged without it; \
-         export a majority of the members with --report, and `sternpost hand-back --compare` names the file to keep"
+         export a quorum of the members with --report, and `sternpost hand-back --compare` names the file to keep"
             .to_owned(),
     ];
     if log.revision > log.committed {

@@ -169,7 +169,7 @@ impl<'a> Meeting<'a> {
 
     fn left_out_by(&self, id: MemberId) -> StartError {
         StartError::Refused(format!(
-            "member {} has taken over etcd's data without later entries of this member's log, so etcd has run here \
+            "member {} has migrated etcd's data without later entries of this member's log, so etcd has run here \
              since; to keep those writes, go back to etcd on all members; to drop them, replace this member",
             self.etcd.label(id)
         ))
@@ -194,7 +194,7 @@ impl<'a> Meeting<'a> {
                         None => format!("it refuses this member: {refusal}"),
                     }
                 }
-                Ok(Ok(_)) => "it runs Sternpost, and is taking over or has no directory of this etcd".to_owned(),
+                Ok(Ok(_)) => "it runs Sternpost, and is migrating or has no directory of this etcd".to_owned(),
                 Ok(Err(error)) => self.explain(url, error).await,
                 Err(_) => "it does not answer in time".to_owned(),
             };

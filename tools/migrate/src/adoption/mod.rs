@@ -152,7 +152,7 @@ impl<'a> Adoption<'a> {
             return Err(not_adopted(error));
         }
         let kept = self.staging.take_over()?;
-        info!(kept = %kept.display(), "took over the data directory of etcd; delete etcd's files when all is well");
+        info!(kept = %kept.display(), "migrated the data directory of etcd; delete etcd's files when all is well");
         self.opening.state.metrics.peers.set_role(Role::Leader);
         self.opening.progress.enter(StartStage::Replaying);
         Ok(())
@@ -355,7 +355,7 @@ fn not_adopted(error: StartError) -> StartError {
 /// The usual advice after corruption or the removal of a member concerns a Sternpost directory, so it does not apply.
 fn cause_of(error: StartError) -> String {
     match error {
-        StartError::Storage(Error::NoSpace) => "the volume has no room for a second copy; enlarge it".to_owned(),
+        StartError::Storage(Error::NoSpace) => "the volume has no space for a second copy; enlarge it".to_owned(),
         StartError::Storage(error) => error.to_string(),
         other => other.to_string(),
     }

@@ -210,7 +210,7 @@ impl Bootstrap<'_> {
             Err(Error::NoSpace) => to.directory.remove_orphaned_values().and(Err(Error::NoSpace)),
             other => other,
         };
-        let received = received.inspect_err(|error| warn!(from, %error, "the copy of the state has failed"));
+        let received = received.inspect_err(|error| warn!(from, %error, "the snapshot transfer has failed"));
         received.map_err(|error| DialError::Other(error.to_string()))
     }
 }

@@ -83,7 +83,7 @@ pub(crate) fn refuse_if_quorum_answers(
     let labels: Vec<_> = answering.iter().map(|id| inquiry.settings.label(&table, *id)).collect();
     spend_force(dir)?;
     Err(StartError::Refused(format!(
-        "--force-new-cluster is refused while a majority answers: this member and {}; start without the flag. \
+        "--force-new-cluster is refused while a quorum answers: this member and {}; start without the flag. \
          Later starts ignore the flag until {} is deleted",
         labels.join(", "),
         MarkerFile(Entry::Forced).path(dir).display()
@@ -156,7 +156,7 @@ impl Bootstrap<'_> {
         refuse_if_quorum_answers(&self.inquiry(), &self.records.store.table(), self.dir)?;
 
         if self.records.store.awaits_state() {
-            warn!("--force-new-cluster: this member takes back the data that it had given up as wrong");
+            warn!("--force-new-cluster: this member takes back the data that a resync was to replace");
         }
         Ok(self.records.store.reclaim()?)
     }

@@ -84,7 +84,7 @@ impl Applicant<'_> {
                     .to_owned(),
             ),
             None => Choice::Wait(
-                "the cluster has no leader; start its other members, or if a majority is lost for good, \
+                "the cluster has no leader; start its other members, or if quorum is lost for good, \
                  start a survivor with --force-new-cluster"
                     .to_owned(),
             ),
@@ -108,7 +108,7 @@ impl Applicant<'_> {
             return Err(format!("no member answers, and not all are known to be empty: {}", missing.join("; ")));
         }
         if let Some(objection) = &self.own.objection {
-            return Err(format!("no member answers, and this server founds no cluster: {objection}"));
+            return Err(format!("no member answers, and this server bootstraps no cluster: {objection}"));
         }
         if let Some(first) = self.own.initial_cluster.keys().next().filter(|first| **first != self.own.name) {
             return Err(format!("all members are empty, and {first} is to found the cluster"));

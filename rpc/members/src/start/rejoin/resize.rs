@@ -122,7 +122,7 @@ impl Resize {
             let outcome = match change {
                 EntryChange::Remove(id) if is_voter(&cluster, id) && !self.can_stand_alone(&cluster, &occupants) => {
                     Err(ChangeFailure::NotNow(
-                        "no voter is removed until a majority of the listed members are voters and answer".to_owned(),
+                        "no voter is removed until a quorum of the listed members are voters and answer".to_owned(),
                     ))
                 }
                 _ => outsider.change(&cluster, change.clone()).await,
@@ -190,7 +190,7 @@ impl Resize {
         clusters.pop().ok_or_else(|| {
             let state = |(name, occupant): (&String, &Result<Occupant, String>)| match occupant {
                 Ok(Occupant::Member(_)) => format!("{name}: its cluster has no member with the listed URLs"),
-                Ok(Occupant::Vacant(_)) => format!("{name}: it waits for a seat"),
+                Ok(Occupant::Vacant(_)) => format!("{name}: it waits to join the cluster"),
                 Err(why) => format!("{name}: {why}"),
             };
             let states: Vec<_> = self.members.keys().zip(occupants).map(state).collect();

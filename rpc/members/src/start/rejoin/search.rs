@@ -158,7 +158,7 @@ impl EntrySearch<'_> {
                 if neighbours.iter().all(|neighbour| neighbour.occupant.is_err()) {
                     check_joins_no_etcd(self.settings).await?;
                 }
-                info!("waiting for a seat in the cluster: {why}");
+                info!("waiting to join the cluster: {why}");
                 logged = Some((why.clone(), Instant::now()));
             }
             progress.enter(StartStage::AwaitingMemberEntry(why));
@@ -193,7 +193,7 @@ impl EntrySearch<'_> {
                 self.port.expectation().map_or(Ok(()), Err)?;
                 info!(
                     members = member_entry.table.members.len(),
-                    "all members are empty, and this one founds the cluster"
+                    "all members are empty, and this one bootstraps the cluster"
                 );
                 return Ok((member_entry, true));
             }
@@ -205,7 +205,7 @@ impl EntrySearch<'_> {
                 let changed = Outsider::new(self.settings).change(&cluster, EntryChange::Swap { old, new }).await;
                 let changed = changed.map_err(|failure| failure.to_string())?;
                 let old = self.settings.label(&cluster.table, old);
-                info!(old, new = format_args!("{:x}", new.0), "the leader has given this server the seat of a member");
+                info!(old, new = format_args!("{:x}", new.0), "the leader has replaced a member with this server");
                 MemberEntry { cluster: cluster.id, id: new, table: changed.table }
             }
         };

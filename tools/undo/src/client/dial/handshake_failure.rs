@@ -29,7 +29,7 @@ fn of_their_certificate(error: &CertificateError, trust: &Trust) -> String {
     let cacert = format!("--{}={}", trust.flags.cacert, trust.cacert.clone().unwrap_or_default().display());
     let why = match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            format!("no authority in {cacert} issued it; give the file of the one that did")
+            format!("no CA in {cacert} issued it; give the file of the one that did")
         }
         CertificateError::ExpiredContext { .. } => "it has expired; renew the server's --cert-file".to_owned(),
         CertificateError::Expired => {
@@ -92,11 +92,11 @@ fn of_alert(alert: AlertDescription, trust: &Trust) -> String {
         };
     };
     let why = match alert {
-        Alert::UnknownCA | Alert::CertificateRequired => "give one from an authority in its --trusted-ca-file",
+        Alert::UnknownCA | Alert::CertificateRequired => "give one from a CA in its --trusted-ca-file",
         Alert::CertificateExpired => "it has expired, is not valid yet, or has such a CA; renew the one at fault",
         Alert::CertificateRevoked => "it is revoked; get a new one",
         Alert::UnsupportedCertificate => "give one whose extended key usage has clientAuth",
-        _ => "check its authority, dates and allowed names; the server's log has the reason",
+        _ => "check its CA, dates and allowed names; the server's log has the reason",
     };
     format!("the server's TLS refuses the certificate --{cert}={}: {why}", file.display())
 }

@@ -410,9 +410,7 @@ fn config(endpoint: &str, trust: &Trust) -> Result<ClientConfig, String> {
     let ca = Named {
         flag: cacert,
         path: path.ok_or_else(|| {
-            format!(
-                "{endpoint}: https needs --{cacert} or {cacert_variable}, the authority of the server's certificate"
-            )
+            format!("{endpoint}: https needs --{cacert} or {cacert_variable}, the CA of the server's certificate")
         })?,
     };
     let builder = ClientConfig::builder_with_provider(Arc::new(tls_provider()))
