@@ -61,7 +61,7 @@ fn addresses(stored: &[u8]) -> Vec<UniqueAddress> {
 /// A Service or Node that the plan writes.
 struct PlannedAddressUser {
     key: Bytes,
-    /// The addresses that the object has now, and those that it has after the action.
+    /// The addresses that the object has now (`present`), and those that it has after the action (`planned`).
     present: Vec<UniqueAddress>,
     planned: Vec<UniqueAddress>,
 }
@@ -76,11 +76,12 @@ pub(super) struct CheckedAddressUsers {
 /// The living Services or Nodes that already use an address which the plan would give to another object.
 pub(super) struct AddressUsers {
     pub(super) folder: &'static str,
-    /// `None` if the user may not read all of them.
+    /// Each such address with the key of its user; `None` without the permission to read all objects in `folder`.
     pub(super) living: Option<Vec<(UniqueAddress, Bytes)>>,
 }
 
-/// Reads the current users of the addresses that the actions gain. It skips a type in which none is gained.
+/// Reads which living Services and Nodes use the addresses that `actions` would newly assign. A type is not read if no
+/// action gives one of its objects a new address.
 pub(super) async fn read_users(
     client: &ApiClient,
     scope: &UndoScope,
@@ -97,7 +98,8 @@ pub(super) async fn read_users(
     Ok(all)
 }
 
-/// The planned objects of one type, newest first. So an address goes to the restored Service that had it last.
+/// Returns the Services or Nodes in `folder` that `actions` write, with the highest `as_of` first. If two restored
+/// objects want the same address, this order gives it to the one that had it last.
 fn planned_in(folder: &str, scope: &UndoScope, actions: &[KeyAction]) -> Vec<PlannedAddressUser> {
     let mut actions: Vec<&KeyAction> =
         actions.iter().filter(|action| scope.selection.registry.folder(&action.key) == folder).collect();
@@ -143,7 +145,8 @@ fn withhold_in(folder: &str, scope: &UndoScope, plan: &mut UndoPlan, living: &[(
 }
 
 impl UndoPlan {
-    /// Fails if a Service that was written since the plan uses an address that one of the `next` actions gains.
+    /// Fails if a Service or Node that was written after the plan was made uses an address that one of the `next`
+    /// actions would newly assign.
     pub(super) async fn check_addresses_again(
         &self,
         client: &ApiClient,
@@ -229,8 +232,11 @@ async fn users_of(
     Ok(address_users)
 }
 
-/// The Services that cannot be written, each with an address and the key of the Service that uses it. A withheld
-/// Service keeps the addresses that the plan would have freed, so the search repeats until it finds no new clash.
+/// Finds the `services` (or Nodes) that cannot be written because an address is taken. Returns the key of each, with
+/// that address and the key of the object that uses it. `others` has the addresses of objects outside the plan.
+///
+/// A withheld object keeps the addresses that the plan would have freed, so the search repeats until it finds no new
+/// clash.
 fn clashes(
     services: &[PlannedAddressUser],
     others: &HashMap<UniqueAddress, Bytes>,

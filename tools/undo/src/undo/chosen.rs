@@ -20,7 +20,8 @@ pub struct ChosenChanges {
     pub(super) since: i64,
     /// The keys that the selection has found and skipped, each with the reason.
     pub(super) left_out: BTreeMap<Bytes, LeftOutReason>,
-    /// The opaque objects whose last writes count as the start of their deletion, with a warning.
+    /// The opaque objects whose last writes are assumed to be the start of their deletion, each with the warning that
+    /// tells the user so.
     pub(super) guessed_starts: BTreeMap<Bytes, String>,
     /// The opaque objects whose last writes may be either edits or the start of their deletion.
     pub(super) unknown_starts: BTreeMap<Bytes, RevisionSet>,
@@ -32,12 +33,14 @@ pub struct ChosenChanges {
 pub(super) struct ChosenKey {
     /// The chosen revisions of the key, in ascending order.
     pub(super) revisions: Vec<i64>,
-    /// True if the key is restored only while it is missing. Not even `force` then overwrites a recreated key.
+    /// True if the key is implied: the user has not explicitly selected a change of it, so it is restored only while it
+    /// is missing. Not even `force` then overwrites a recreated key.
     pub(super) is_implied: bool,
 }
 
 impl ChosenChanges {
-    /// The changes that `history` lists in these revisions. `parts` are the ranges of the selection that are read.
+    /// Selects the changes that the `history` command lists in `revisions`. Only `parts` are read, which are key ranges
+    /// of `selection`.
     pub async fn of_revisions(
         client: &ApiClient,
         selection: &KeySelection,
@@ -58,7 +61,8 @@ impl ChosenChanges {
                 let story = ChangeStory::new(change);
                 let key = detached(&story.change.key);
                 let deletion = KeyDeletion::of(selection, key.clone(), &story.change);
-                // For a named key, any write of its deletion counts, because the first may predate the history.
+                // If the user has named the key, any write of its deletion is selected, because the first write of that
+                // deletion may be older than the kept history.
                 let is_named_deletion =
                     deletion.is_some() && selection.names(&key) && story.edits_in_deletion().is_empty();
                 if is_named_deletion || story.is_by_user(client, selection).await? {
@@ -75,7 +79,8 @@ impl ChosenChanges {
         if seen.len() == revisions.count() {
             return Ok(chosen);
         }
-        // A range that changed only objects was an apiserver's. A gap of plain keys then counts only if it ends there.
+        // If all chosen keys are Kubernetes objects, assume that an apiserver wrote these revisions. A gap in the
+        // history of plain (non-Kubernetes) keys is then reported as a loss only if it ends within `revisions`.
         let is_of_apiserver = !chosen.keys.is_empty() && chosen.keys().all(|key| selection.cluster_of(key).is_some());
         for part in parts {
             for gap in gaps::above(client, part, revisions.first() - 1).await? {
@@ -90,8 +95,9 @@ impl ChosenChanges {
         Ok(chosen)
     }
 
-    /// Drops doubtful creations. A plain key that looks new may have been deleted earlier in the range, by a change
-    /// that is not kept. So the undo deletes it only if its creation is the range's first revision.
+    /// Reports as lost the `creations` of plain keys that `gap` makes doubtful, and removes those keys from the choice.
+    /// A key that looks new may have been deleted earlier in the range, by a change that is not kept. So the undo
+    /// deletes such a key only if it was created at `first`, the range's first revision.
     fn doubt_creations(&mut self, creations: &[(Bytes, i64)], first: i64, gap: &pb::Gap) {
         for (key, created) in creations.iter().filter(|(_, created)| *created > first) {
             if self.keys.get(key).is_some_and(|chosen| chosen.revisions.first() == Some(created)) {
@@ -146,7 +152,8 @@ impl ChosenChanges {
         Ok(chosen)
     }
 
-    /// Adds the writes of a Helm uninstall that kept its record and only labelled it, if its objects are chosen.
+    /// Adds the writes by which a Helm uninstall in `namespace` labelled its release record instead of deleting it.
+    /// They are added only if another change of the same uninstall is already chosen.
     async fn add_uninstalls(
         &mut self,
         client: &ApiClient,

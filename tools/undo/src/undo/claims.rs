@@ -20,10 +20,11 @@ use crate::history::facts::{CLAIMS, ObjectFacts, VOLUMES, text};
 use crate::history::selection::with_prefix;
 use crate::{ApiClient, Dependents, KubeRegistry, UndoKind, UndoPlan, UndoScope, pb};
 
-/// A claim that a workload needs after its action, and that is deleted, terminating or recreated.
+/// A volume claim that a workload needs once the undo has written it, and that is deleted, terminating or recreated.
 pub(super) struct GoneClaim {
     pub(super) workload: Bytes,
-    /// `before` is the claim as the workload knew it, if that is kept. `after` is the living one.
+    /// `before` is the claim at the revision that the workload goes back to, if that version is kept. `after` is the
+    /// living claim.
     pub(super) claim: pb::Change,
     /// True if a pod owned the claim's last version, as after a scale-down with `whenScaled: Delete`.
     pub(super) went_with_pod: bool,
@@ -67,7 +68,8 @@ fn hides_claims(registry: &KubeRegistry, workload: &KeyAction) -> bool {
     workload.facts.is_opaque || !WORKLOADS.contains(&registry.folder(&workload.key))
 }
 
-/// The claims that the action makes a workload use. If they cannot be read, all claims with its name count.
+/// Returns those of `claims` that the workload uses after its action, but does not use now. If its claims cannot be
+/// read from it, returns every claim whose name contains the workload's name as a dash-separated part.
 fn gained_claims<'a>(registry: &KubeRegistry, workload: &KeyAction, claims: &'a [Bytes]) -> Vec<&'a Bytes> {
     if hides_claims(registry, workload) {
         let name_of = |key| format!("-{}-", registry.parse(key).map_or("", |object| object.name));
@@ -137,7 +139,7 @@ pub(super) fn withhold_workloads(plan: &mut UndoPlan, gone: &[GoneClaim]) {
     plan.leave_out(|action| claims.get(&action.key).map(|claim| LeftOutReason::ClaimGone((*claim).clone())));
 }
 
-/// A volume with the reclaim policy `Delete`, which the plan restores or restores a claim for.
+/// A PersistentVolume that had the reclaim policy `Delete`. The plan restores this volume, or a claim bound to it.
 pub(super) struct DoomedVolume {
     /// The key of the action: the claim's, or the volume's own.
     pub(super) key: Bytes,
@@ -172,8 +174,9 @@ pub(super) async fn read_doomed(
     Ok(doomed)
 }
 
-/// Withholds a claim and volume whose data is deleted. The claim would stay `Lost`, because the provisioner deletes the
-/// restored volume again.
+/// Withholds each claim and volume whose data the provisioner has deleted. The claim would stay `Lost`, because the
+/// provisioner deletes the restored volume again. The other `doomed` entries only get a warning, as all do with
+/// `force`.
 pub(super) fn withhold_reclaimed(scope: &UndoScope, plan: &mut UndoPlan, doomed: Vec<DoomedVolume>) {
     let mut reclaimed = HashMap::new();
     for DoomedVolume { key, name, is_reclaimed } in doomed {

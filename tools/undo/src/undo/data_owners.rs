@@ -13,10 +13,11 @@ use crate::history::facts::{CLAIMS, ObjectFacts, OwnerLink, VOLUMES};
 use crate::history::selection::{containing, with_prefix};
 use crate::{ApiClient, KubeRegistry, UndoScope};
 
-/// Other people's data may depend on objects of these types.
+/// The *protected* types: an undo does not delete their objects without `--force`, because other people's data may
+/// depend on them.
 pub(super) const PROTECTED: [&str; 4] = [NAMESPACES, DEFINITIONS, VOLUMES, CLAIMS];
 
-/// The owners of protected objects, and their owners in turn.
+/// The protected objects, their owners, and the owners of those in turn.
 #[derive(Default)]
 pub(super) struct DataOwners {
     pub(super) keys: HashSet<Bytes>,
@@ -25,13 +26,14 @@ pub(super) struct DataOwners {
 }
 
 impl DataOwners {
-    /// Reads the owners of protected objects, as far as the actions could delete them.
+    /// Reads the owners of protected objects. If `actions` delete objects in only one namespace, only that namespace is
+    /// searched. If they delete no object, nothing is read.
     pub(super) async fn read(client: &ApiClient, scope: &UndoScope, actions: &[KeyAction]) -> Result<Self, Status> {
         let registry = &scope.selection.registry;
         let deleted = actions.iter().filter(|action| action.deletes()).filter_map(|action| registry.parse(&action.key));
         let namespaces: HashSet<Option<String>> = deleted.map(|object| object.namespace.map(str::to_owned)).collect();
 
-        // An owner in a namespace has dependents only there.
+        // A namespaced owner can have dependents only in its own namespace.
         let common = match Vec::from_iter(&namespaces).as_slice() {
             [] => return Ok(DataOwners::default()),
             [Some(namespace)] => {
@@ -96,7 +98,9 @@ impl DataOwners {
         Ok(owners)
     }
 
-    /// Withholds deleting an owner of data. Near an unreadable object, each kind that usually owns claims counts.
+    /// Returns `ContainsData` if `action` deletes an object that may own a protected object. If the owners of some
+    /// object cannot be read, every StatefulSet, pod and custom resource in its namespace or at cluster scope counts as
+    /// an owner, because these types usually own claims.
     pub(super) fn objection(&self, registry: &KubeRegistry, action: &KeyAction) -> Option<LeftOutReason> {
         let object = registry.parse(&action.key)?;
         let is_usual = ["statefulsets", "pods"].contains(&object.folder) || object.definition().is_some();

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use crate::history::facts::items;
 
-/// The name of each shared part in `spec`, and its name in a version.
+/// For each part that versions can share: its field name in `spec`, and its field name in an entry of `spec.versions`.
 const SHARED: [(&str, &str); 4] = [
     ("validation", "schema"),
     ("subresources", "subresources"),
@@ -14,7 +14,8 @@ const SHARED: [(&str, &str); 4] = [
     ("selectableFields", "selectableFields"),
 ];
 
-/// Finds a contradiction that merging two stored definitions can cause.
+/// Checks the `spec` of a stored definition for a contradiction that a merge of two of its revisions can cause. Returns
+/// the description of the first one found.
 pub(super) fn contradiction(spec: &Value) -> Option<&'static str> {
     let versions = items(spec, "/versions");
     let count =

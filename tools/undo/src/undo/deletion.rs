@@ -7,7 +7,9 @@
 //! - The deletion of a namespace, a definition or Helm's newest record always has a mark. The writes just before the
 //!   deletion count as that mark, and the plan says so.
 //! - Any other object may have no mark. Without `--force`, it is withheld if it was written in the last `SPAN_MS`.
-//! - Where an undated revision leaves that open, the object is withheld in either case.
+//! - If a revision has no timestamp, it may be unknown which writes belong to the deletion. The object is then
+//! withheld.
+//!   `--force` overrides that only for an object that may have no mark.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -29,8 +31,8 @@ use crate::{ApiClient, ClientError, Deletions, KeySelection, one_key, pb};
 /// A write may belong to a deletion that follows within this time. A namespace's controller waits 5 seconds before it
 /// deletes the first object.
 pub(super) const LEAD_MS: u64 = 15_000;
-/// For a type with a status, which controllers write all the time, writes belong together if no pause between them is
-/// longer than this. Times are exact to one second.
+/// Writes to an object with a status count as part of one deletion only if no pause between them is longer than this.
+/// The limit is short because controllers write a status all the time. Timestamps are exact to one second.
 const PAUSE_MS: u64 = 2000;
 /// A write counts as an edit if it precedes the object's deletion by more than this, which is also Helm's timeout.
 /// Namespaces and definitions have no such limit: their deletion waits for all their objects.
@@ -43,7 +45,8 @@ pub(super) struct KeyDeletion {
     pub(super) key: Bytes,
     /// The write that removed the key, or a write that left the object terminating.
     pub(super) moment: pb::Moment,
-    /// The revision at which the deletion began. It is that of `moment` until an earlier write is found.
+    /// The revision at which the deletion began. It equals `moment.revision` until an earlier write of the deletion is
+    /// found.
     pub(super) began: i64,
     /// The revisions that created the key, and that wrote its last value.
     pub(super) created: i64,
@@ -57,21 +60,23 @@ pub(super) struct KeyDeletion {
     pub(super) is_made_again: bool,
     /// The facts of the last value; `None` for a plain key.
     pub(super) facts: Option<Box<ObjectFacts>>,
-    /// The namespace of the Helm release that had the object.
+    /// The namespace of the Helm release that the object belonged to, from its `meta.helm.sh` annotation.
     pub(super) release_namespace: Option<Box<str>>,
 }
 
 /// The writes that an opaque object got before its deletion, newest first.
 pub(super) struct LastWrites {
     pub(super) moments: Vec<pb::Moment>,
-    /// True if the writes closely precede a deletion. Otherwise they are part of it only if a finalizer was slow.
+    /// True if the writes closely precede a deletion, so they probably belong to it. Otherwise they belong to the
+    /// deletion only if a finalizer was slow.
     pub(super) are_likely: bool,
-    /// False if the deletion or one of the writes has no time. They are never likely then.
+    /// False if the deletion or one of the writes has no timestamp. `are_likely` is then false too.
     pub(super) are_dated: bool,
 }
 
 impl KeyDeletion {
-    /// `None` unless the change removes its key, or leaves its object terminating.
+    /// Builds the deletion that `change` is part of. Returns `None` unless `change` removes its key, or leaves its
+    /// object terminating.
     pub(super) fn of(selection: &KeySelection, key: Bytes, change: &pb::Change) -> Option<KeyDeletion> {
         if change.after.as_ref().is_some_and(|after| !ObjectFacts::of(&after.value).is_terminating) {
             return None;
@@ -119,7 +124,8 @@ impl KeyDeletion {
         Ok(all)
     }
 
-    /// The keys that existed at `to` and are gone. They count as deleted right after `to`, at an unknown time.
+    /// Returns a deletion for each key that existed at the revision `to` and is missing at `now`. Each gets the
+    /// revision `to + 1` and no timestamp, because the real moment of the deletion is unknown.
     pub(super) async fn vanished(
         client: &ApiClient,
         selection: &KeySelection,
@@ -159,13 +165,15 @@ impl KeyDeletion {
         selection.registry.folder(&self.key) == NAMESPACES || self.facts.as_ref().is_some_and(|it| it.is_namespace)
     }
 
-    /// The reason to leave the object to Kubernetes even if its owner or namespace returns.
+    /// Returns the reason to let Kubernetes maintain the object instead of restoring it, even if its owner or namespace
+    /// is restored. Returns `None` if there is no such reason, or the user has named the key.
     pub(super) fn upkeep(&self, selection: &KeySelection) -> Option<LeftOutReason> {
         let folder = selection.registry_of(&self.key).folder(&self.key);
         if selection.names(&self.key) { None } else { self.facts.as_ref()?.why_left_out(folder, ActionKind::Revive) }
     }
 
-    /// Why this deletion counts as Kubernetes' own cleanup, and not as a user's deletion.
+    /// Returns the reason why this deletion counts as Kubernetes' own cleanup. Returns `None` if it counts as a user's
+    /// deletion, which it always does if the user has named the key.
     pub(super) fn cleanup(&self, selection: &KeySelection) -> Option<LeftOutReason> {
         let facts = self.facts.as_ref()?;
         if selection.names(&self.key) {
@@ -176,7 +184,8 @@ impl KeyDeletion {
         self.upkeep(selection).or(owned).or(facts.is_finished.then_some(LeftOutReason::Finished))
     }
 
-    /// Moves `began` back to the write that set a readable mark, but not to `floor` or below.
+    /// Moves `began` back to the write that set the readable `deletionTimestamp`, but not to the revision `floor` or
+    /// below.
     pub(super) async fn find_mark(&mut self, client: &ApiClient, floor: i64) -> Result<(), Status> {
         if self.has_mark {
             self.began = marked_at(client, &self.key, self.began, floor).await?.unwrap_or(self.began);
@@ -184,7 +193,8 @@ impl KeyDeletion {
         Ok(())
     }
 
-    /// The revision that removed the key, and the last one before it was recreated. Each is `now` if there is none.
+    /// Returns the revision that removed the key, and the last revision before the key was recreated. The first is
+    /// `now` if the key has not been removed, and the second is `now` if it has not been recreated.
     pub(super) async fn end(&self, client: &ApiClient, now: i64) -> Result<(i64, i64), Status> {
         let keys = Some(one_key(self.key.clone()));
         let request = pb::VersionsRequest { keys, from: self.began, upto: now, keys_only: true, ..Default::default() };
@@ -193,8 +203,9 @@ impl KeyDeletion {
         Ok((ends.next().map_or(now, |removal| removal.revision), ends.next().map_or(now, |next| next.revision - 1)))
     }
 
-    /// The writes after the revision `after`, newest first, back to the creation or to an undo. The list ends with the
-    /// version before those writes.
+    /// Returns the key's writes before `moment`, newest first, that are later than the revision `after` and at most
+    /// `span_ms` older than the deletion. The search also stops at the key's creation and at a write by an undo. The
+    /// last entry is not one of those writes, but the version before them.
     async fn last_versions(&self, client: &ApiClient, after: i64, span_ms: u64) -> Result<Vec<PastVersion>, Status> {
         let mut versions = Vec::<PastVersion>::new();
         let mut walk = client.back_from(self.key.clone(), self.moment.revision - 1);
@@ -214,7 +225,8 @@ impl KeyDeletion {
         Ok(versions)
     }
 
-    /// False if the write has certainly preceded the deletion by more than the span. A time of 0 is unknown.
+    /// Returns false if `write` has certainly preceded the deletion by more than `span_ms`. A `time_ms` of 0 means that
+    /// the time is unknown.
     async fn may_follow_within(&self, client: &ApiClient, write: pb::Moment, span_ms: u64) -> bool {
         let earliest_ms = self.moment.time_ms.saturating_sub(span_ms);
         if earliest_ms == 0 || write.time_ms > 0 {
@@ -278,7 +290,8 @@ impl KeyDeletion {
         deletions.push(self.moment);
 
         let likely = writes_of_deletion(&versions, &deletions, has_status(selection.registry.folder(&self.key)));
-        // Writes that directly follow the creation are a controller's, and do not count.
+        // Writes that follow the creation without a pause are a controller's, so they do not count as a possible start
+        // of the deletion.
         let mut writes = versions.iter().zip(versions.iter().skip(1));
         let possible =
             writes.position(|(write, replaced)| write.pause_after(replaced) > PAUSE_MS).map_or(0, |nth| nth + 1);
@@ -300,20 +313,22 @@ impl KeyDeletion {
             "the writes of the {seconds} s before its deletion count as part of it, so it returns as of revision {}; \
              if they were edits, run `sternpost undo {} --to {} --changed --force`",
             first.revision - 1,
-            // As TYPE/NAME, a namespace would stand for its objects too.
+            // Print the full key, because a namespace given as TYPE/NAME would select its objects too.
             escaped_line(shell::quoted(OsStr::from_bytes(&self.key))),
             self.written
         ))
     }
 
-    /// True for a namespace, a definition and a record of Helm.
+    /// True for a namespace, a definition and a Helm release record, whose deletion writes a mark before it removes the
+    /// key.
     pub(super) fn always_has_mark(&self, selection: &KeySelection) -> bool {
         selection.is_container(&self.key) || release_of(&self.key).is_some()
     }
 }
 
-/// The first write of the deletion that has marked or removed a key at `revision`. The result is later than `floor`,
-/// and the version before it is kept.
+/// Finds the first write of the deletion that has marked or removed `key` at `revision`, and returns its revision. Only
+/// a write that is later than `floor`, and whose previous version is kept, is considered. Returns `None` if there is no
+/// such write.
 pub(super) async fn marked_at(
     client: &ApiClient,
     key: &Bytes,
@@ -345,7 +360,8 @@ impl PastVersion {
     }
 }
 
-/// How many of the newest versions count as writes of one of the `deletions`. The oldest version never does.
+/// Counts how many of the newest `versions` (newest first) belong to the object's deletion, judging by how closely they
+/// precede one of `deletions`. The oldest version is never counted, because the undo needs a version to restore.
 fn writes_of_deletion(versions: &[PastVersion], deletions: &[pb::Moment], has_status: bool) -> usize {
     // Each write with the version that it replaced.
     let writes: Vec<(&PastVersion, &PastVersion)> = versions.iter().zip(versions.iter().skip(1)).collect();
@@ -364,8 +380,9 @@ fn writes_of_deletion(versions: &[PastVersion], deletions: &[pb::Moment], has_st
     let pause_before = |nth: usize| writes.get(nth).map_or(0, |(write, replaced)| write.pause_after(replaced));
     let pause_max = if has_status { PAUSE_MS } else { LEAD_MS };
     let oldest = (opening..writes.len()).find(|nth| pause_before(*nth) > pause_max).unwrap_or(writes.len());
-    // If the writes to an object never paused for long, the longest pause separates its creation from its deletion. Its
-    // first write belongs to the creation, unless it is the only write.
+    // If there was no long pause since the object's creation, take the longest pause as the border between the writes
+    // of its creation and those of its deletion. The first write after the creation belongs to the creation, unless it
+    // is the only write.
     let never_rested = versions.get(oldest).is_some_and(|version| version.is_creation);
     let oldest = match never_rested && !has_status {
         true => (opening..oldest - 1).rev().max_by_key(|nth| pause_before(*nth)).unwrap_or(opening),

@@ -1,7 +1,8 @@
 //! Completes the deletions of an undo: adds the writes that began them, and the deletions that followed from them.
 //!
-//! Only proven dependents are added. An object belongs to the deletion of its namespace or definition until that is
-//! gone, and to its owner's until the owner exists again. An unreadable candidate gets a warning, and is never written.
+//! Only proven dependents are added. An object's deletion follows from that of its namespace or definition if it began
+//! before the namespace or definition was gone. It follows from its owner's deletion if it began before the owner was
+//! recreated. An unreadable object that may be a dependent gets a warning, and is never written.
 
 use std::collections::{HashMap, HashSet};
 use std::mem::take;
@@ -31,7 +32,7 @@ pub(super) async fn complete(
     scope: &UndoScope,
     plan: &mut UndoPlan,
 ) -> Result<UndoScope, ClientError> {
-    // An object that the chosen changes have also created does not return.
+    // Skip an object whose creation is chosen too: undoing both changes leaves it deleted.
     let returns = |deletion: &&KeyDeletion| !scope.changes.has(&deletion.key, deletion.created);
     let roots = Vec::from_iter(scope.changes.deletions.iter().filter(returns).cloned());
     let Some(first) = roots.first() else { return Ok(scope.clone()) };
@@ -86,7 +87,8 @@ pub(super) async fn add_at_moment(
     Ok(())
 }
 
-/// The keys among which the roots can have dependents. An owner in a namespace has dependents only there.
+/// Returns the keys that may be dependents of `roots`: one namespace if all roots lie in it, otherwise all objects. A
+/// namespaced owner can have dependents only in its own namespace.
 fn nearby(selection: &KeySelection, roots: &[KeyDeletion]) -> KeySelection {
     let namespace_of = |root| selection.registry.parse(root).and_then(|object| object.namespace);
     match Vec::from_iter(HashSet::<_>::from_iter(roots.iter().map(|root| namespace_of(&root.key)))).as_slice() {
@@ -100,20 +102,23 @@ struct DependentSearch<'a> {
     /// The request, to which the search adds the changes that it finds.
     scope: UndoScope,
     plan: &'a mut UndoPlan,
-    /// No change up to this revision can be reversed.
+    /// The oldest retained revision. No change up to this revision can be reversed.
     floor: i64,
-    /// The deletions since the first chosen one began, and their indices by each possible cause.
+    /// `later` has the deletions since the first chosen one began. `by_cause` maps each possible cause to indices in
+    /// `later`.
     later: Vec<KeyDeletion>,
     by_cause: HashMap<DeletionCause, Vec<usize>>,
     /// The first and the last revision of the deletion of each namespace and definition.
     teardowns: HashMap<Bytes, (i64, i64)>,
-    /// By namespace (`None` is cluster-wide), the first revision and the last time of a possible owner's deletion.
+    /// When objects that may own others were deleted, by namespace (`None` is cluster-wide): the revision at which the
+    /// first deletion began, and the time of the last one in milliseconds.
     owners_went: HashMap<Option<String>, (i64, u64)>,
 }
 
 #[derive(PartialEq, Eq, Hash)]
 enum DeletionCause {
-    /// A namespace, a definition, the Service of Endpoints, or the workload that an opaque rollout is named after.
+    /// The key of a namespace, of a definition, of the Service that an Endpoints object belongs to, or of the workload
+    /// that an opaque ReplicaSet or ControllerRevision is named after.
     Key(Bytes),
     /// An owner's name. The uid is not used, because that of an opaque owner cannot be read.
     Owner(String),
@@ -208,7 +213,7 @@ impl<'a> DependentSearch<'a> {
 
     /// Adds each deletion to the chosen changes, from its first write on. Returns the deletions that are not withheld.
     async fn choose(&mut self, mut deletions: Vec<KeyDeletion>) -> Result<Vec<KeyDeletion>, ClientError> {
-        // Helm marks only the newest record of a release.
+        // Helm puts the label of an uninstall only on the newest record of a release, so older records have no mark.
         let mut newest_records = HashMap::<String, u64>::new();
         for (release, number) in deletions.iter().filter_map(|deletion| release_of(&deletion.key)) {
             let newest = newest_records.entry(release.to_owned()).or_default();
@@ -259,7 +264,8 @@ impl<'a> DependentSearch<'a> {
         let LastWrites { moments, are_likely, are_dated } = deletion.last_writes(self.client, selection, floor).await?;
         Ok(match moments.last().zip(moments.first()) {
             _ if are_likely && (*force || has_mark) => DeletionStart::Guess(moments),
-            // Even `--force` must not take the last version where that is known to have a mark.
+            // Even with `--force`, withhold an object whose deletion always has a mark if its writes are undated: its
+            // last version would be restored with that mark.
             Some((first, last)) if !force || (has_mark && !are_dated) => {
                 DeletionStart::Unknown(RevisionSet::span(first.revision, last.revision))
             }
@@ -268,7 +274,8 @@ impl<'a> DependentSearch<'a> {
     }
 
     fn begin(&mut self, deletion: &mut KeyDeletion, start: DeletionStart) {
-        // A root of an undo to a moment has no revision, and is in the plan already.
+        // In an undo to a moment, the objects that the search starts from have no revision of deletion. Skip them,
+        // because they are in the plan already.
         if deletion.moment.revision == 0 {
             return;
         }
@@ -276,7 +283,8 @@ impl<'a> DependentSearch<'a> {
         let key = deletion.key.clone();
         let chosen = changes.imply(&key, deletion.moment.revision);
         let writes = match start {
-            // Choose only the first write. An edit among the terminating object's later writes is a conflict.
+            // Choose only the deletion's first write, so that an edit among the terminating object's later writes is
+            // reported as a conflict.
             DeletionStart::At(began) => {
                 chosen.revisions.retain(|revision| *revision != deletion.moment.revision);
                 vec![began]
@@ -383,7 +391,8 @@ impl<'a> DependentSearch<'a> {
             strays::name_elsewhere(self.client, &self.scope, self.plan, cause, ended).await?;
         }
 
-        // Any object could own another. In practice Secrets and ConfigMaps do not, nor does a cluster-wide built-in type.
+        // Record the deletion for `warn_of_unreadable` if the object may be an owner. Any object could own another, but
+        // in practice Secrets, ConfigMaps and cluster-wide built-in types do not.
         let is_custom = object.definition().is_some() && !selection.is_container(&cause.key);
         if has_status(object.folder) && (object.namespace.is_some() || is_custom) {
             let went_ms = if cause.moment.time_ms == 0 { u64::MAX } else { cause.moment.time_ms };

@@ -35,13 +35,13 @@ pub(super) struct ResourceKeys {
     is_unchecked: bool,
 }
 
-/// The encryption of the value that an action writes; `None` unless it writes an object.
+/// Returns the encryption of the value that `action` writes; `None` unless it writes a Kubernetes object.
 fn encryption_of(registry: &KubeRegistry, action: &KeyAction) -> Option<Encryption> {
     let is_object = action.facts.is_of_apiserver() && !registry.folder(&action.key).is_empty();
     (is_object && !action.deletes()).then(|| action.planned.as_ref()?.encryption.clone())
 }
 
-/// Reads the encryption keys of each folder that the actions write to.
+/// Finds out which encryption keys are in use, for each resource folder that `actions` write objects to.
 pub(super) async fn read_keys(
     client: &ApiClient,
     scope: &UndoScope,
@@ -79,7 +79,8 @@ impl ResourceKeys {
         }
     }
 
-    /// Reads the latest changes, and living values only until they confirm every planned key.
+    /// Searches the resource's latest changes for its newest write. Then reads its living values, and stops as soon as
+    /// every encryption key in `planned` has been seen among them.
     async fn read_living(&mut self, client: &ApiClient, keys: pb::Keys, scope: &UndoScope) -> Result<(), Status> {
         let all = changes_request(&keys, scope.to + 1, scope.now);
         let latest = pb::VersionsRequest { limit: LATEST_CHANGES, newest_first: true, ..all };

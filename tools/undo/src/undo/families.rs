@@ -34,18 +34,20 @@ pub(super) enum FamilyRank {
     Passive,
     /// Opaque data. Its owners are unknown, so it comes just before the likely owners.
     OpaqueData,
-    /// A custom resource that owns data, which its operator would recreate if it were missing.
+    /// A custom resource that owns data (a claim, a volume or a Secret). Its operator would recreate that data if it
+    /// were missing.
     OperatedData,
     DataAndWorkload,
     /// A workload or a custom resource.
     Active,
-    /// An object that cannot be read may have any other as its owner.
+    /// An object that cannot be read. It comes after the readable ones, because any of them may be its owner.
     Opaque,
     /// A ServiceAccount's token. It comes last, so that it also follows a ServiceAccount that has an owner.
     Token,
 }
 
-/// Whether a branch of a family has data and workloads. The variants are in the order of writing.
+/// The kind of a *branch*, which is a group within a family, such as a workload and the data that it owns. Data means
+/// claims, volumes and Secrets. The variants are in the order of writing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum BranchRank {
     Data,
@@ -60,7 +62,7 @@ impl BranchRank {
     }
 }
 
-/// Objects that share a transaction if they fit.
+/// The sort key of a family or a branch. Objects with the same key share a transaction if they fit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ActionGroup<R> {
     pub(super) rank: R,
@@ -77,8 +79,9 @@ struct Contents {
     has_workload: bool,
 }
 
-/// Sorts actions that already come after their owners. Each joins the stage and family of its last owner, because a
-/// controller that saw the owner alone would recreate the object.
+/// Sorts `actions` into the order of writing. Each action must already come after those of its owners. A dependent
+/// joins the stage and family of its last owner, because a controller that saw the owner alone would recreate the
+/// dependent.
 pub(super) fn sort(registry: &KubeRegistry, actions: &mut [KeyAction]) {
     advance_owners(actions);
 
@@ -107,7 +110,7 @@ pub(super) fn sort(registry: &KubeRegistry, actions: &mut [KeyAction]) {
             sort_keys.insert(action.uid.clone(), (action.stage.clone(), action.family, action.branch));
         }
     }
-    // A stable sort would need memory for each action.
+    // Sort unstably, with `position` to decide ties, because a stable sort would allocate memory for each action.
     let rank = |action: &KeyAction| (action.family, action.branch, action.position);
     actions.sort_unstable_by(|one, other| (&one.stage, rank(one)).cmp(&(&other.stage, rank(other))));
 }
@@ -128,8 +131,8 @@ fn family_rank(registry: &KubeRegistry, first: &KeyAction, contents: Contents) -
     }
 }
 
-/// Moves the owners of a namespace or a definition into its stage. Otherwise it would have to wait for those owners,
-/// and be written after its own objects.
+/// Moves the owners of a namespace or a definition forward into the stage of that namespace or definition. Otherwise it
+/// would have to wait for its owners, and be written after the objects that it contains.
 fn advance_owners(actions: &mut [KeyAction]) {
     let mut needed_by = HashMap::<String, UndoStage>::new();
     for action in actions.iter_mut().rev().filter(|action| !action.deletes()) {

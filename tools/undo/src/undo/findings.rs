@@ -15,7 +15,7 @@ use crate::{ApiClient, ClientError, KeySelection, UndoScope, pb};
 
 /// What the history says about one key.
 pub(super) enum KeyFinding {
-    /// The value to go back to, and the present one.
+    /// The key differs: `before` is the value to go back to, and `after` is the present value.
     Change(Box<pb::Change>),
     LeftOut(Bytes, LeftOutReason),
     Lost(Bytes, LossReason),
@@ -30,7 +30,8 @@ impl KeyFinding {
     }
 }
 
-/// Visits each key of `selection` that was written since the moment. `selection` may differ from the scope's.
+/// Calls `visit` with a finding for each key of `selection` that was written after the revision `scope.to`. `selection`
+/// may differ from `scope.selection`.
 pub(super) async fn each_difference(
     client: &ApiClient,
     scope: &UndoScope,
@@ -91,7 +92,8 @@ pub(super) async fn each_difference(
     Ok(())
 }
 
-/// The keys that existed at the moment and were written since, but that a gap hides from the `Differences` call.
+/// Finds the keys that existed at `scope.to` and were written since, but that a gap in the history hides from the
+/// `Differences` call. `seen` has the keys which that call has returned.
 async fn hidden_keys(
     client: &ApiClient,
     scope: &UndoScope,

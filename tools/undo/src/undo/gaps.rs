@@ -8,7 +8,8 @@ use super::left_out::LossReason;
 use crate::client::if_permitted;
 use crate::{ApiClient, ClientError, KeySelection, UndoScope, pb};
 
-/// The gaps of a selection that end above `revision`. The gap of plain keys does not count for a selection of objects.
+/// Returns the gaps in the history of `selection` that end above `revision`. If `selection` has only Kubernetes
+/// objects, the gap that affects only plain (non-Kubernetes) keys is omitted.
 pub(super) async fn above(
     client: &ApiClient,
     selection: &KeySelection,
@@ -26,8 +27,11 @@ pub(super) fn loss(gap: &pb::Gap) -> (Bytes, LossReason) {
     (gap.key.clone(), LossReason::Gap(gap.begins))
 }
 
-/// The gaps that may hide a deletion after `since`. The gap of plain keys is skipped, because `--since` begins where
-/// their history does. So is that of a single key that exists, which needs no old value.
+/// Returns the gaps that may hide a deletion after the revision `since`. Three kinds of gap are skipped:
+///
+/// - The gap of plain (non-Kubernetes) keys, because `--since` begins where their history does.
+/// - A gap that still has every deletion.
+/// - The gap of a single key that exists now, because that key needs no old value.
 pub(super) async fn of_deletions(
     client: &ApiClient,
     selection: &KeySelection,
@@ -43,7 +47,7 @@ pub(super) async fn of_deletions(
     Ok(lost)
 }
 
-/// The gaps that affect an undo to a moment. There are none if a backup covers that moment.
+/// Returns the gaps that affect an undo to the revision `scope.to`. There are none if a backup covers that revision.
 pub(super) async fn of_moment(
     client: &ApiClient,
     scope: &UndoScope,

@@ -12,7 +12,8 @@ use crate::history::batch_entry::folder;
 use crate::history::facts::ObjectFacts;
 use crate::{ApiClient, ClientError, KubeRegistry, UndoScope, pb};
 
-/// Raises `highest_generation` of the deleted and terminating objects. `actions` must be in key order.
+/// Raises `highest_generation` in each action that restores a deleted or terminating object, to the highest
+/// `metadata.generation` that its key has had since the restored version. `actions` must be in key order.
 pub(super) async fn find_highest(
     client: &ApiClient,
     scope: &UndoScope,
@@ -53,7 +54,7 @@ async fn highest_since(
     Ok(highest)
 }
 
-/// True if `revived` edits the value, which may fail.
+/// True if the function `revived` has to edit the action's value. Such an edit may fail.
 pub(super) fn needs_edit(action: &KeyAction) -> bool {
     action.revives.is_some() && (action.highest_generation > action.facts.generation || action.facts.is_terminating)
 }
@@ -68,7 +69,8 @@ pub(super) fn revived(registry: &KubeRegistry, action: &KeyAction, value: Bytes)
     let generation = (highest > action.facts.generation).then_some(highest.saturating_add(1));
     let value = edited(&value, ObjectEdit { generation, living: None })
         .ok_or_else(|| format!("{} cannot be edited", escaped_line(&action.key)))?;
-    // The version before the deletion is not kept. Reset the phase, because `Terminating` admits no new objects.
+    // The namespace is restored from a terminating version, because the version before its deletion is not kept. Reset
+    // its phase, because a `Terminating` namespace admits no new objects.
     if action.facts.is_terminating && registry.folder(&action.key) == NAMESPACES {
         return Ok(active_namespace(&value).unwrap_or(value).into());
     }

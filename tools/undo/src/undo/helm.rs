@@ -17,7 +17,8 @@ fn rewritten_record(action: &KeyAction) -> Option<(&str, u64)> {
     if action.guard != 0 && !action.deletes() { release_of(&action.key) } else { None }
 }
 
-/// The living records that were written since the undo's moment, for each release that the actions rewrite.
+/// Returns the keys of the living Helm records that were written after the revision `scope.to`. Only releases in which
+/// one of `actions` overwrites a record are read.
 pub(super) async fn recent_records(
     client: &ApiClient,
     scope: &UndoScope,

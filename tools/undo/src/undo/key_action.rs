@@ -14,9 +14,9 @@ use crate::{KubeRegistry, RevisionSet, SuggestedRetry, UndoScope, pb};
 #[derive(Debug, Default)]
 pub struct UndoPlan {
     pub actions: Vec<KeyAction>,
-    /// The request, which a complete plan uses to reread the values that it does not hold.
+    /// The request. Once the plan is built, it uses the request to reread the values that it does not hold in memory.
     pub(super) scope: Option<UndoScope>,
-    /// The memory that all values would take.
+    /// The bytes of memory that the values of all actions would take if the plan held them.
     pub(super) value_bytes: usize,
     /// The keys that are not written, each with the reason.
     pub left_out: Vec<(Bytes, LeftOutReason)>,
@@ -27,7 +27,8 @@ pub struct UndoPlan {
     pub notes: Vec<String>,
     /// Suggested commands for the keys that may belong to this undo, but are not in the plan.
     pub further: Vec<SuggestedRetry>,
-    /// The numbers of changed and of new keys that stay, because the scope lacks `changed` or `delete_new`.
+    /// The numbers of changed keys and of new keys that are not undone, because the scope lacks `changed` or
+    /// `delete_new`.
     pub spared_changed: usize,
     pub spared_new: usize,
     /// The number of objects that differ only in the bookkeeping of controllers.
@@ -53,12 +54,13 @@ pub struct KeyAction {
     pub(super) is_deletion: bool,
     /// The written and the replaced value; `None` if the plan does not hold them in memory.
     pub(super) values: Option<Box<ActionValues>>,
-    /// The bytes of both values.
+    /// The combined size of the written and the replaced value.
     pub(super) value_bytes: usize,
-    /// The facts of the written value, and those of the replaced one.
+    /// The facts of the written value (`planned`), and those of the value that it replaces (`present`).
     pub(super) planned: Option<Box<ValueFacts>>,
     pub(super) present: Option<Box<ValueFacts>>,
-    /// The facts of the old value. Their uid may be emptied to save memory; the rules use the action's `uid`.
+    /// The facts of the old value, which the undo goes back to. `facts.uid` may be emptied to save memory, so use the
+    /// action's `uid` instead.
     pub(super) facts: ObjectFacts,
     /// A revision at which the key had the old value. Unlike `mod_revision`, it lies within the kept history.
     pub(super) as_of: i64,
@@ -74,7 +76,8 @@ pub struct KeyAction {
     pub(super) written_at: i64,
     /// The `mod_revision` that the key must still have; 0 if it must be missing.
     pub(super) guard: i64,
-    /// The action replaces a terminating object, or an opaque one.
+    /// True if the action may stop a running deletion: it replaces a terminating object, or an opaque one, which may be
+    /// terminating.
     pub(super) stops_deletion: bool,
     pub(super) replaces_secret: bool,
     /// The generation of the living object, if the value is an update of that object.
@@ -83,7 +86,8 @@ pub struct KeyAction {
     pub(super) revives: Option<i64>,
     /// The action brings a RoleBinding or a ClusterRoleBinding back.
     pub(super) returns_binding: bool,
-    /// For a deletion: the revisions whose undo would restore the key's previous incarnation instead.
+    /// For an action that deletes a recreated key: the revisions that the user could undo instead, to restore the
+    /// object that had the key before.
     pub(super) with_earlier_life: Option<Box<RevisionSet>>,
     /// The uid that the object has after the action.
     pub(super) uid: String,
@@ -92,17 +96,19 @@ pub struct KeyAction {
     pub(super) family: ActionGroup<FamilyRank>,
     /// The action's group within its family: a workload and the data that it owns.
     pub(super) branch: ActionGroup<BranchRank>,
-    /// Its index before the sort by stage, family and branch, which decides a tie.
+    /// The action's index before the sort by stage, family and branch. It decides a tie in that sort.
     pub(super) position: usize,
     /// Set while the object's `ownerReferences` await a second write; see `late_owners.rs`.
     pub(super) late_owners: Option<Box<LateOwners>>,
 }
 
-/// The order of writes. Deletions come last, and their stages in reverse.
+/// The stages of an undo, in the order of writing. Deletions come last, and objects are deleted before definitions and
+/// namespaces.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum UndoStage {
     Definition,
-    /// A namespace and its objects of `MADE_AT_ONCE`, which share a transaction.
+    /// A namespace and the objects that Kubernetes would create in it at once (`MADE_AT_ONCE`). They share a
+    /// transaction.
     Namespace(String),
     #[default]
     Content,

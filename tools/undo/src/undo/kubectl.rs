@@ -77,7 +77,8 @@ impl KeyAction {
         Ok(format!("{command} -p {patch}"))
     }
 
-    /// A patch that changes nothing, and fails if the object was edited or recreated. A change of status may pass.
+    /// Builds a JSON Patch that changes nothing, and fails if the object was edited or recreated since the plan. A
+    /// change of status passes if the object has a generation.
     fn tests_before_deletion(&self) -> Value {
         let living = ObjectFacts::of(self.replaced().map_or(&[], |living| living));
         if living.generation == 0 {
@@ -114,7 +115,7 @@ fn test(path: &str, value: &Value) -> Value {
     json!({"op": "test", "path": path, "value": value})
 }
 
-/// Adds the operations of a JSON Patch (RFC 6902).
+/// Appends to `patch` the JSON Patch (RFC 6902) operations that turn `old` into `new` at `path`.
 fn add_operations(patch: &mut Vec<Value>, path: &str, old: Option<&Value>, new: Option<&Value>) {
     if old == new || [MANAGERS, GENERATION, TEMPLATE_GENERATION].contains(&path) {
         return;
@@ -137,7 +138,8 @@ fn add_operations(patch: &mut Vec<Value>, path: &str, old: Option<&Value>, new: 
             }
         }
         _ => {
-            // An apiserver may serve an empty list as null, so skip its test. A missing field equals null there.
+            // Do not test an old value that is an empty list, because an apiserver may serve it as null. A missing
+            // field is tested against null, which an apiserver treats as equal.
             if old != Some(&json!([])) {
                 patch.push(test(path, old.unwrap_or(&Value::Null)));
             }

@@ -17,13 +17,16 @@ pub struct LastChange {
     pub headline: String,
     /// True if the value that the change has replaced or deleted is not kept.
     pub lacks_old_value: bool,
-    /// The change has removed the key, and the version before it is known.
+    /// True if the change has removed the key, and the version before the removal is known.
     pub has_deleted_value: bool,
-    /// A replica has missed its revision.
+    /// True if the change lies in a *hole*: a range of revisions that the replica which serves the history has missed.
+    /// It may then stand for several changes, or have another revision.
     pub is_in_hole: bool,
-    /// It deletes a key that was created in that hole.
+    /// True if the change lies in such a hole and deletes a key that was created there, so the replica has seen no
+    /// value of it.
     pub is_unseen: bool,
-    /// The later puts of a plain key that repeated its value, newest first. They are undone with it.
+    /// The revisions of later puts that wrote the same value to a plain key again, newest first. They are undone
+    /// together with the change.
     repeats: Vec<i64>,
     key: Bytes,
     /// The revision that created the living key.
@@ -112,7 +115,7 @@ impl LastChange {
             LastChangeKind::Replacement(deleted) if selection.is_container(&self.key) => {
                 RevisionSet::span(deleted, deleted)
             }
-            // The key's revisions between these two belong to the deletion.
+            // Undo the whole span: the key's revisions between `deleted` and its recreation belong to the deletion.
             LastChangeKind::Replacement(deleted) => RevisionSet::span(deleted, own.last()),
             _ => own,
         })
@@ -136,7 +139,8 @@ impl LastChange {
         }
     }
 
-    /// The revision of a deletion's first readable write, even if the deletion was stopped.
+    /// Returns the revision of the deletion's first readable write. For a `Revival`, that is the deletion which was
+    /// stopped. Panics unless `kind` is `Deletion` or `Revival`.
     pub async fn deletion_start(&self, client: &ApiClient) -> Result<i64, ClientError> {
         assert!(matches!(self.kind, LastChangeKind::Deletion | LastChangeKind::Revival));
         deletion_start(client, &self.key, self.moment.revision).await

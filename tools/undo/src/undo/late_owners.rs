@@ -23,20 +23,22 @@ use crate::{ApiClient, ClientError, KeySelection, SuggestedRetry, UndoPlan, Undo
 
 /// The time that the garbage collector gets to see the restored objects.
 const DELAY: Duration = Duration::from_secs(2);
-/// The delay for an object whose definition is restored too: the collector looks for new types every 30 seconds.
+/// The delay for an object whose CustomResourceDefinition is restored too. It is longer because the garbage collector
+/// looks for new types only every 30 seconds.
 const NEW_TYPE_DELAY: Duration = Duration::from_secs(35);
 /// The most attempts to add the owners. Controllers write a restored object's status meanwhile, which fails an attempt.
 const ATTEMPTS_MAX: usize = 20;
 
-/// The owners that an action adds after its first write.
+/// The state of an action that adds the object's `ownerReferences` in a second write.
 #[derive(Clone, Debug)]
 pub(super) struct LateOwners {
-    /// The value of the first write.
+    /// The value of the first write: the object without its `ownerReferences`.
     pub(super) ownerless: Bytes,
     pub(super) delay: Duration,
 }
 
-/// Marks the actions that get their owners late. A living owner counts too: an earlier undo may have restored it.
+/// Sets `late_owners` in each action that recreates an object with both owners and dependents. The object's owner need
+/// not be in the plan: a living owner counts too, because an earlier undo may have restored it.
 pub(super) async fn mark(client: &ApiClient, scope: &UndoScope, actions: &mut [KeyAction]) -> Result<(), ClientError> {
     let selection = &scope.selection;
     let written = || actions.iter().filter(|action| !action.deletes());
@@ -44,7 +46,8 @@ pub(super) async fn mark(client: &ApiClient, scope: &UndoScope, actions: &mut [K
     let is_definition =
         |action: &&KeyAction| action.guard == 0 && selection.registry.folder(&action.key) == DEFINITIONS;
     let definitions: HashSet<Bytes> = written().filter(is_definition).map(|action| action.key.clone()).collect();
-    // An opaque object hides its owners. Operators often create Secrets, so any custom resource may own it.
+    // The owners of an opaque object cannot be read. Operators often create Secrets, so if the plan restores an opaque
+    // object, every custom resource counts as having dependents.
     let has_opaque = written().any(|action| action.guard == 0 && action.facts.is_opaque);
     let is_custom =
         |action: &KeyAction| selection.registry.parse(&action.key).is_some_and(|key| key.definition().is_some());
@@ -70,8 +73,9 @@ impl UndoPlan {
         self.actions.iter().any(|action| action.late_owners.is_some())
     }
 
-    /// Waits, and gives the written objects their owners. Returns the revision of the last write, or 0 without one. It
-    /// reads each object first, so it is safe to repeat, and to call after a cancelled write.
+    /// Waits for the garbage collector to see the written objects, and then adds their `ownerReferences`. Returns the
+    /// revision of the last write, or 0 if nothing was written. Each object is read first, so the call is safe to
+    /// repeat, and to make after a cancelled write.
     pub async fn add_owners(&mut self, client: &ApiClient) -> Result<i64, ClientError> {
         if !self.has_late_owners() {
             return Ok(0);

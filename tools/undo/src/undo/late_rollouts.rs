@@ -1,16 +1,17 @@
 //! Restores the rollouts of an opaque Deployment or DaemonSet after the garbage collector has seen that workload.
 //!
-//! The collector deletes a restored workload with a restored owner if it sees one of the workload's dependents first
-//! (see `late_owners`). An opaque workload cannot return without its `ownerReferences`, so its dependents wait instead.
-//! They are opaque too, but their names show the owner: the ReplicaSet `web-7fc574699b` belongs to the Deployment
-//! `web`. Meanwhile the workload's controller may recreate the current rollout from its template, which then stays.
+//! A *rollout* is a ReplicaSet or a ControllerRevision. The collector deletes a restored workload with a restored owner
+//! if it sees one of the workload's dependents first (see `late_owners`). The `ownerReferences` of an opaque workload
+//! cannot be removed for a first write, so its rollouts are written later instead. They are opaque too, but their names
+//! show the owner: the ReplicaSet `web-7fc574699b` belongs to the Deployment `web`. Meanwhile the workload's controller
+//! may recreate the current rollout from its template, and the undo then keeps that new rollout.
 //!
 //! The rollouts of a StatefulSet do not wait. Without them, its controller would ignore the partition of an unfinished
 //! update, and start every pod from the new template.
 //!
-//! The rollouts wait for 2 seconds, and only if a custom resource may own the workload. For example, an operator's resource
-//! and its encrypted Deployment were deleted. The ReplicaSets wait if that resource returns in the same undo, or has
-//! returned before.
+//! The rollouts wait for 2 seconds, and only if a custom resource may own the workload. For example, an operator's
+//! custom resource and its encrypted Deployment were deleted. The ReplicaSets wait if that custom resource is restored
+//! by the same undo, or has been restored before.
 
 use std::collections::HashMap;
 
@@ -31,7 +32,8 @@ const REPLICA_SETS: &str = "replicasets";
 pub(super) struct PossibleOwners(HashMap<String, i64>);
 
 impl PossibleOwners {
-    /// Reads the living custom resources if an opaque rollout is restored, as an earlier undo may have restored one.
+    /// Reads when the living custom resources were created, because an earlier undo may have restored a workload's
+    /// owner. Reads nothing unless `actions` restore a rollout of an opaque workload.
     pub(super) async fn read(client: &ApiClient, scope: &UndoScope, actions: &[KeyAction]) -> Result<Self, Status> {
         let registry = &scope.selection.registry;
         let mut owners = PossibleOwners::default();
@@ -76,7 +78,8 @@ pub(super) fn defer(scope: &UndoScope, plan: &mut UndoPlan, mut owners: Possible
         }
     }
 
-    // Leave out these rollouts' pods (`--force` only): they would precede their owners, which may get other uids.
+    // Leave out the pods of these rollouts, which only `--force` puts in the plan. They would be written before their
+    // ReplicaSets, which a controller may meanwhile recreate with other uids.
     plan.leave_out(|action| {
         if registry.folder(&action.key) != "pods" || action.guard != 0 || scope.selection.names(&action.key) {
             return None;
@@ -87,7 +90,8 @@ pub(super) fn defer(scope: &UndoScope, plan: &mut UndoPlan, mut owners: Possible
     });
 }
 
-/// The missing rollouts whose opaque workloads return too, each with the revision of the workload's value.
+/// Returns the keys of the deleted rollouts that `actions` restore together with their opaque workload. Each maps to
+/// the `as_of` revision of that workload.
 fn opaque_rollouts(registry: &KubeRegistry, actions: &[KeyAction]) -> HashMap<Bytes, i64> {
     let missing = || actions.iter().filter(|action| action.guard == 0);
     let opaque: HashMap<&Bytes, i64> =
@@ -119,7 +123,8 @@ pub(super) fn workloads_of(registry: &KubeRegistry, key: &[u8]) -> Vec<Bytes> {
     folders.iter().filter_map(|folder| named_after(registry, key, folder)).collect()
 }
 
-/// The key in `folder` that has the object's name without its last part.
+/// Builds the key in `folder`, in the same namespace, whose name is that of `key` up to its last dash. For example,
+/// `web-7fc574699b` gives `web`.
 fn named_after(registry: &KubeRegistry, key: &[u8], folder: &str) -> Option<Bytes> {
     let object = registry.parse(key)?;
     let (name, _) = object.name.rsplit_once('-')?;

@@ -1,9 +1,11 @@
 //! How commands that write many keys treat a key that has or had a lease.
 //!
-//! Such a key is a lock or a heartbeat, and only its holder should write it. An old value under the living lease names
-//! the wrong holder. An old value without a lease never expires. A deletion frees a lock whose holder does not notice.
+//! Such a key is a lock or a heartbeat, and only its holder should write it. An old value written under the current
+//! lease would name the wrong holder. An old value written without a lease would never expire. Deleting the key would
+//! free a lock without its holder noticing.
 
-/// What a writer does about such keys. The flag `--leased` chooses `Write`; naming the key or `--force` does not.
+/// Whether a command writes keys that have or had a lease. Only the flag `--leased` chooses `Write`; naming the key or
+/// `--force` does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeasedKeys {
     Withhold,
@@ -29,7 +31,8 @@ impl LeaseObjection {
 }
 
 impl LeasedKeys {
-    /// Decides from the lease ids of the version to write and of the living one. 0 means no lease, or no version.
+    /// Returns the reason to withhold a key, if there is one. `wanted_lease` is the lease id of the version to write,
+    /// and `living_lease` that of the living version. 0 means no lease, or no such version.
     pub fn objection(self, wanted_lease: i64, living_lease: i64) -> Option<LeaseObjection> {
         match self {
             LeasedKeys::Write => None,

@@ -36,7 +36,7 @@ pub enum LeftOutReason {
     /// Like `OwnerGone`, for an object that the user has selected.
     Orphan(String),
     Excepted,
-    /// Later writes have replaced the whole change. The text says what they did.
+    /// Later writes have replaced the whole change, so nothing is left to undo. The text says what they did.
     Spared(String),
     /// The object's namespace or definition, which has this key, is deleted.
     ContainerGone(Bytes),
@@ -68,13 +68,15 @@ pub enum LeftOutReason {
     NewerRelease(u64),
     /// The record would go back to a version from the middle of a run of Helm.
     UnfinishedRelease,
-    /// The object with this key keeps its chosen change, and may need the object that is left out.
+    /// The chosen change of the object with this key cannot be undone, and that object may need the left-out one as it
+    /// is now.
     MayBeNeeded(Bytes),
     /// The workload needs the volume claim with this key, which is gone.
     ClaimGone(Bytes),
     /// The data of the volume with this name was deleted with its claim.
     Reclaimed(String),
-    /// The undo would delete an object that this workload uses. Undoing the revisions restores its predecessor.
+    /// The undo would delete an object that the named workload uses. Undoing the given revisions instead, if there are
+    /// any, restores the object that had the key before.
     InUse(String, Option<RevisionSet>),
     /// An opaque object got writes at these revisions, which may be edits or the start of its deletion.
     UnknownStart(RevisionSet),
@@ -91,8 +93,9 @@ impl ObjectFacts {
         })
     }
 
-    /// The reason why this object stays deleted, now that another has its key. A recreated claim is withheld, not
-    /// spared: no user has chosen the new one.
+    /// Returns the reason why this deleted object is not restored, now that another object has its key. A recreated
+    /// claim counts as withheld, which makes the undo incomplete, because no user has chosen the new claim. Any other
+    /// object counts as spared.
     pub(super) fn replacement(&self, folder: &str) -> LeftOutReason {
         match folder {
             CLAIMS => LeftOutReason::ClaimMadeAgain(self.volume.clone().filter(|name| !name.is_empty())),
@@ -100,7 +103,7 @@ impl ObjectFacts {
         }
     }
 
-    /// The reason not to write this version over a living one: it would separate a claim from its volume.
+    /// Returns the reason not to write this version over `living`, if the write would separate a claim from its volume.
     pub(super) fn binding_objection(&self, living: &ObjectFacts, folder: &str) -> Option<LeftOutReason> {
         let is_rebound = self.uid != living.uid || self.volume != living.volume || self.claim_uid != living.claim_uid;
         match folder {
@@ -234,7 +237,7 @@ impl LeftOutReason {
         )
     }
 
-    /// True if another object has the key now.
+    /// True if a later write has superseded the change, for example by creating another object under the key.
     pub(super) fn is_replacement(&self) -> bool {
         matches!(self, Self::Spared(_) | Self::ClaimMadeAgain(_))
     }
@@ -265,7 +268,7 @@ impl UndoPlan {
         self.left_out.iter().filter(move |(_, why)| is_wanted(why)).map(line_of_key)
     }
 
-    /// The keys that the request covers, but that cannot be checked or written without harm.
+    /// Explains each withheld key: the request covers it, but it cannot be checked, or not be written without harm.
     pub fn withheld_keys(&self) -> impl Iterator<Item = Explanation> {
         self.explained(LeftOutReason::is_withheld)
     }
@@ -280,7 +283,8 @@ impl UndoPlan {
         self.lost.iter().map(|(key, why)| why.explain(key))
     }
 
-    /// The flags that would also write the keys blocked by a later write or a lease. Each flag has a leading space.
+    /// Returns the flags that would make the undo also write the keys blocked by a later write or a lease. Each flag
+    /// has a leading space.
     pub fn overriding_flags(&self) -> String {
         let has = |is_meant: fn(&LeftOutReason) -> bool| self.left_out.iter().any(|(_, why)| is_meant(why));
         let force = has(|why| matches!(why, LeftOutReason::Conflict(_) | LeftOutReason::Spared(_)));
@@ -288,7 +292,8 @@ impl UndoPlan {
         [if force { " --force" } else { "" }, if leased { " --leased" } else { "" }].concat()
     }
 
-    /// True if changes were chosen, and the plan reverses each of them that still needs it.
+    /// True if changes were chosen, no key is lost or withheld, and every key that the user has selected is in the
+    /// plan, spared or given as `--except`.
     pub fn is_complete(&self) -> bool {
         let Some(UndoScope { changes, .. }) = &self.scope else { return false };
         let stays = |(key, why): &(Bytes, LeftOutReason)| {
@@ -302,7 +307,8 @@ impl UndoPlan {
         self.explained(|why| why.of_many("").is_some())
     }
 
-    /// Summarizes `left_out_keys` in one line with a count for each type and reason. A few keys get their own lines.
+    /// Summarizes `left_out_keys` as one line with a count for each type and reason. A group of at most `LISTED_MAX`
+    /// keys gets one line for each key instead, unless it has several keys and a routine reason.
     pub fn left_out_lines(&self, selection: &KeySelection) -> Vec<String> {
         let mut groups = Vec::<(String, Vec<&(Bytes, LeftOutReason)>)>::new();
         for entry @ (key, why) in &self.left_out {
@@ -333,7 +339,8 @@ pub enum LossReason {
     NotKept,
     /// The change is kept, but a compaction has dropped a value that its undo needs.
     ValueNotKept,
-    /// The value at the moment lies in a gap, but the last value is kept. The number is a revision before the deletion.
+    /// The value at the undo's moment lies in a gap, but the key's last value before its deletion is kept. The number
+    /// is a revision before that deletion, which the advice passes to `--since`.
     OnlyLastKept(i64),
     Corrupt,
     /// The history of this key or folder begins only at this revision.
