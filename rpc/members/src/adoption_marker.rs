@@ -38,16 +38,19 @@ impl AdoptionMarker {
     }
 }
 
-/// A running member's answer to a member that is about to migrate its etcd directory.
+/// Builds this member's answer to a peer that is about to migrate its etcd directory. The answer has the term and index
+/// of etcd's last entry from the marker file, or is `NotNow` without that file.
 pub(crate) async fn answer_of_member(dir: &Path) -> PeerAnswer {
     let marker = AdoptionMarker::read(dir).await;
     marker.map_or(PeerAnswer::NotNow, |marker| PeerAnswer::Adoption(AdoptionState::TakenOver(marker.last)))
 }
 
 impl Node {
-    /// The members for `MemberList`. One that has not started since a migration has etcd's name and client URLs.
+    /// Returns the members for `MemberList`. A member that has not started since the migration is listed with the name
+    /// and client URLs that it had in etcd, which the marker file keeps.
     ///
-    /// The replicated table cannot store those, because a publication there also binds the member to one directory.
+    /// The replicated table cannot store that name and those URLs, because a `Publication` in it also binds the member
+    /// to one data directory.
     pub async fn listed_table(&self) -> MemberTable {
         let mut table = self.table();
         if let Node::Member(member) = self

@@ -9,7 +9,7 @@ use storage::dir::{Entry, write_atomic};
 use storage::fs::RealFs;
 use storage::{Error, MemberId};
 
-/// A file that exists while its fact holds. Every method may fail with `Io` or `NoSpace`.
+/// A marker file. It exists only while the fact that it records is true. Every method may fail with `Io` or `NoSpace`.
 #[derive(Clone, Copy, Debug)]
 pub struct MarkerFile(pub Entry);
 

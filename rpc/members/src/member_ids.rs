@@ -19,7 +19,8 @@ pub(super) enum Role {
 }
 
 impl Role {
-    /// The role that a member of this table has or is to get. Its replacement gets the same role.
+    /// Returns `Voter` if the member `id` votes in `table`, or is a learner that is to be promoted. A server that
+    /// replaces the member gets the same role.
     pub(super) fn of(id: MemberId, table: &MemberTable) -> Role {
         if is_marked(id) || table.voters().any(|voter| voter == id) { Role::Voter } else { Role::Learner }
     }

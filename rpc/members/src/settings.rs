@@ -23,16 +23,18 @@ pub struct NodeFlags {
     pub forces: bool,
     /// True if a flag gives this server's peer URLs.
     pub has_peer_urls: bool,
-    /// The refusal for a new directory, if `--initial-cluster` names only other servers.
+    /// The error message with which a new directory refuses to start. Set if `--initial-cluster` names only other
+    /// servers.
     pub unlisted: Option<String>,
-    /// What is wrong with an `--initial-cluster` that names several peers, if the flags make no cluster of them.
+    /// An error message. Set if `--initial-cluster` names several peers, but the flags do not make this server a member
+    /// of a cluster with them.
     pub stray_peers: Option<String>,
     /// The settings for a member, or why the flags are invalid for one. A single node ignores the error.
     pub member: Result<MemberSettings, String>,
 }
 
 impl NodeFlags {
-    /// True if a single node serves its peer URLs, and can grow.
+    /// True if a single node is to listen at its peer URLs. Only then can `MemberAdd` turn it into a cluster.
     pub fn listens_alone(&self) -> bool {
         self.has_peer_urls && self.replicated != Some(false)
     }
@@ -56,9 +58,9 @@ pub struct MemberSettings {
     pub token: String,
     /// A directory without data joins the others instead of bootstrapping a cluster with them.
     pub joins: bool,
-    /// `--rejoin`: an empty or unusable directory asks the others for a member entry.
+    /// `--rejoin`: a server with an empty or unusable directory asks the other members for an id in their cluster.
     pub rejoins: bool,
-    /// The member entry, once the start has found one.
+    /// The cluster id, member id and table of members for a new directory, once the start has found them.
     pub member_entry: Option<MemberEntry>,
     pub force_new_cluster: bool,
     /// Why no empty cluster may be bootstrapped, once the start has found a reason.
@@ -108,8 +110,9 @@ impl MemberSettings {
         Ok(settings)
     }
 
-    /// The time within which a cluster that lists these URLs must call. A leader calls with each heartbeat, and every
-    /// member probes twice per election timeout, even without a leader.
+    /// Returns how long to listen for a running cluster that has a member at this server's peer URLs. Such a cluster
+    /// calls within that time: a leader sends heartbeats, and every member probes its peers twice per election timeout,
+    /// even without a leader.
     pub(super) fn call_wait(&self) -> Duration {
         self.election * 3 / 2 + 2 * self.heartbeat
     }

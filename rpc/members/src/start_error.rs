@@ -12,7 +12,8 @@ use storage::dir::StartBan;
 pub enum StartError {
     /// The flags, the directory or another member forbid the start.
     Refused(String),
-    /// No cluster accepts this server or knows its directory, or an empty store would begin beside a former one.
+    /// No cluster accepts this server or knows its directory. Also used if the server would bootstrap an empty store
+    /// although there are signs of a former one.
     CannotJoin(String),
     /// An earlier start has left a marker file that forbids this one.
     Banned(StartBan),
@@ -29,7 +30,8 @@ impl StartError {
         StartError::Refused(why.into())
     }
 
-    /// An error of the database file of a member that has peers.
+    /// Converts an error from the database file of a member that has peers. If `error` shows that the file is corrupt
+    /// or is not this member's, the result is `Defective`, with advice for the operator.
     pub(super) fn of_database_file(error: storage::Error) -> StartError {
         let Some(defect) = Defect::of_keyspace(&error) else { return error.into() };
 

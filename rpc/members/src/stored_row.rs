@@ -32,7 +32,8 @@ impl StoredRow {
         StoredRow { name, peer_urls: row.peer_urls.clone() }
     }
 
-    /// Reads the file; `None` if it is missing. Errors: `Io`, also for a corrupt file, because that harms no data.
+    /// Reads the file; `None` if it is missing. Errors: `Io`. A file that cannot be parsed also gives `Io`, not
+    /// `Corrupt`, because the stored keys are unharmed.
     pub fn read(dir: &Path) -> Result<Option<StoredRow>, Error> {
         let corrupt = |error| {
             Error::other_io(

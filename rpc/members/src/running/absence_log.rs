@@ -17,8 +17,9 @@ const BYTES_MAX: u64 = 3 << 30;
 const RESERVE_BYTES: u64 = 2 << 30;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The bytes of log to keep. The log lowers `free` as it grows, so it stops at half of the initial spare space. The
-/// other half is left for new data, and the log gets shorter as that data arrives.
+/// Returns how many bytes of Raft log to keep for absent members, given the volume's `free` bytes. The log lowers
+/// `free` as it grows, so it stops at half of the initial spare space. The other half is left for new data, and the log
+/// gets shorter as that data arrives.
 fn allowance(free: u64, data_bytes: u64) -> u64 {
     // The store refuses puts unless the data and a copy of it fit, each with a margin of 12.5 %.
     let for_data = (data_bytes / 4).saturating_mul(9);

@@ -1,5 +1,5 @@
-//! The admission of a member: it knows the logins, grants and revocations of other members, and refuses calls
-//! that would wait for a leader or a stalled log in vain.
+//! Admits or refuses client calls at a member, taking into account the logins, grants and revocations made at other
+//! members. Refuses calls that would wait in vain for a leader or a stalled log.
 
 use std::sync::{Arc, OnceLock};
 
@@ -20,27 +20,31 @@ use rpc_auth::{Authenticator, Credentials};
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
-/// The admission of a member, around that of a single node.
+/// The checks that a member makes before each client call. They wrap `Authenticator`, which a single node uses alone.
 #[derive(Debug)]
 pub struct MemberAdmission(pub Authenticator, pub Arc<Membership>, pub Arc<ServerState>);
 
-/// How recent the users and roles must be that admit a call.
+/// How up to date this member's copy of the users and roles must be before it authorizes a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Recency {
-    /// Those of this member. The log or the service authorizes the call again, or the call reads only what this member
-    /// has applied.
+    /// The local copy is enough. Either the call is authorized again later, by `apply` or by its service, or it reads
+    /// only what this member has applied.
     Local,
-    /// The leader's if it answers soon. The call is of use without a quorum too.
+    /// Catch up with the leader if it answers soon, or else use the local copy. The call is useful without a quorum
+    /// too.
     Preferred,
-    /// The leader's.
+    /// Catch up with the leader, or refuse the call.
     Required,
 }
 
-/// An extension of a call; it is set if the member is stalled, or could not catch up with the rights.
+/// A request extension with the error that `admit` returns if the member is stalled, or has failed to catch up with the
+/// leader's users and roles. It stays empty if the catch-up succeeds.
 #[derive(Clone, Debug, Default)]
 struct CatchUpFailure(Arc<OnceLock<Status>>);
 
-/// False for the calls that may read only what this member has applied. If they ask for more, `barrier` refuses them.
+/// True if the gRPC method at `path` always needs the Raft log, so that a stalled member refuses it early. False for
+/// methods that can be served from local state, such as `Range`. If such a call is linearizable, `barrier` refuses it
+/// later.
 fn needs_log(path: &str) -> bool {
     match path.trim_start_matches('/').split_once('/').unwrap_or_default() {
         ("etcdserverpb.KV", method) => !method.starts_with("Range"),
@@ -51,7 +55,8 @@ fn needs_log(path: &str) -> bool {
     }
 }
 
-/// `caller` is `None` while authentication is off at this member.
+/// Returns how up to date the users and roles must be for the gRPC method at `path`. `caller` is `None` while
+/// authentication is off at this member.
 fn recency(path: &str, caller: Option<&Caller>) -> Recency {
     match path.trim_start_matches('/').split_once('/').unwrap_or_default() {
         ("etcdserverpb.Cluster", "MemberList") if caller.is_some() => Recency::Preferred,
@@ -64,7 +69,8 @@ fn recency(path: &str, caller: Option<&Caller>) -> Recency {
         | ("sternpost.v1.Backup", _)
         | ("sternpost.v1.History", "Resolve") => Recency::Required,
         ("etcdserverpb.Maintenance", _) => match caller {
-            // No change takes the role from the certificate of root. So the last member can still give a snapshot.
+            // No auth change can take the root role from a certificate for the user `root`, so no catch-up is needed.
+            // The last surviving member can thus still serve a snapshot.
             Some(Caller::Named(name)) if **name == *ROOT => Recency::Local,
             Some(_) => Recency::Required,
             None => Recency::Preferred,
@@ -85,13 +91,15 @@ impl MemberAdmission {
         extensions.get::<CatchUpFailure>().is_some_and(|failure| failure.0.get().is_none())
     }
 
-    /// A member whose volume is full may still defragment.
+    /// True for a `Defragment` call while this member is stalled with `NoProgress`. Other stalls let the call through,
+    /// because a member whose volume is full may still defragment.
     fn would_hang(&self, request: &Request<Body>) -> bool {
         request.uri().path() == "/etcdserverpb.Maintenance/Defragment" && self.1.stall() == Some(Stall::NoProgress)
     }
 
-    /// A stalled member cannot learn the token of another member. After `invalid auth token`, etcd's Go client would
-    /// give its watches up.
+    /// True for a watch with an auth token that this member does not know. A stalled member cannot learn the token from
+    /// its peers, and refuses the watch as stalled: after `invalid auth token`, etcd's Go client would cancel its
+    /// watches instead of retrying.
     fn is_unknown_watcher(&self, request: &Request<Body>) -> bool {
         let is_unknown = |token: &str| self.1.tokens.caller(token).is_none();
         request.uri().path() == WATCH
@@ -99,7 +107,9 @@ impl MemberAdmission {
             && Credentials::sent_with(request).token().is_some_and(is_unknown)
     }
 
-    /// A stall ends watches and moves the leader. A client that resumed during that election would give its watches up.
+    /// True for a watch that requires a leader while there is none. Such a watch is delayed instead of refused at once.
+    /// A stall both ends watches and moves the leadership, so clients resume during the election, and `no leader` would
+    /// make them cancel their watches.
     fn awaits_election(&self, request: &Request<Body>) -> bool {
         request.uri().path() == WATCH
             && MemberAdmission::needs_leader(request.headers())
@@ -116,7 +126,8 @@ impl MemberAdmission {
         })
     }
 
-    /// Catches up and learns the call's token, if the call needs that.
+    /// Returns a future that catches up with the leader's users and roles, and asks the peers for the request's auth
+    /// token if this member lacks it. Returns `None` if the request is to be admitted or refused without waiting.
     fn refresh_rights(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         let member = Arc::clone(&self.1);
         let unseen =
@@ -138,7 +149,7 @@ impl MemberAdmission {
         let state = Arc::clone(&self.2);
         let time_limit = 2 * member.peers.settings.election;
         Some(Box::pin(async move {
-            // First, so that no other call finds the token before its user is here.
+            // Catch up before learning the token, so that no other call finds a token whose user is still unknown here.
             let caught_up = member.keyspace.replica().caught_up();
             if let Some(CatchUpFailure(failure)) = failure {
                 let in_time = async {
@@ -163,7 +174,7 @@ impl MemberAdmission {
 impl Admission for MemberAdmission {
     fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         match self.1.check_not_stalled() {
-            // A stalled member admits a keep-alive as it is, because it could not catch up with users and roles.
+            // A stalled member checks a keep-alive against its local users and roles, because it cannot catch up.
             Err(_) if request.uri().path() == KEEP_ALIVE => None,
             Err(stalled)
                 if needs_log(request.uri().path()) || self.would_hang(request) || self.is_unknown_watcher(request) =>

@@ -76,7 +76,7 @@ impl Membership {
         }
     }
 
-    /// Whether a member has `--backup-to`; `None` if it does not answer or is still starting.
+    /// Returns whether the member `id` runs with `--backup-to`; `None` if it does not answer or is still starting.
     pub(super) async fn has_backup(&self, id: MemberId) -> Option<bool> {
         if id == self.id() {
             return Some(self.server.backup.status().is_some());

@@ -12,11 +12,11 @@
 //! | a cluster calls | the node |
 //! |---|---|
 //! | during the wait | refuses to start, unless both sides set a token or name, and these differ |
-//! | later, with this node's token and name | exits and writes `never-vote`, if its store is new and never had another member |
+//! | later, with this node's token and name | exits and writes `never-vote`, if its store is new and was always alone |
 //! | in any other case | warns and keeps serving |
 //!
-//! A store is *new* while it is empty. A store that was empty when this process started also counts as new for an hour. An
-//! old copy of a single node's directory exits too, when the cluster that grew from it calls.
+//! A store is *new* while it is empty. A store that was empty when this process started also counts as new for an hour.
+//! An old copy of a single node's directory exits too, when the cluster that grew from it calls.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -66,12 +66,14 @@ impl ServedKeyspace {
         self.keyspace.revision() <= UNWRITTEN && !self.keyspace.server().access().is_enabled()
     }
 
-    /// Gives way if the keyspace is new and the caller means this very server, and returns the reason.
+    /// Handles a call from another cluster. Gives way if the keyspace is new and `greeting` has this server's token and
+    /// name, and returns the reason. Otherwise only warns, and returns `None`.
     pub(super) fn hear_other_cluster(&self, greeting: &PeerGreeting) -> Option<String> {
         self.hear(greeting, self.identity.kinship(greeting))
     }
 
-    /// Like `hear_other_cluster`, for an etcd, which sends no token or name. It must call the id `initial_member`.
+    /// Like `hear_other_cluster`, for a call from an etcd, which sends no token or name. The call counts as meant for
+    /// this server only if it is addressed to the member id `initial_member`.
     pub(super) fn hear_etcd(&self, caller: &PeerGreeting, initial_member: MemberId) -> Option<String> {
         self.hear(caller, if caller.to == initial_member { Kinship::Own } else { Kinship::Unsure })
     }

@@ -1,5 +1,5 @@
-//! The leader's side of `--rejoin` and `resize`: it swaps a lost member for its successor, and adds and removes member
-//! entries.
+//! The leader's side of `--rejoin` and `resize`: it replaces a lost member with a new learner, the *successor*, and
+//! adds and removes members.
 
 use std::time::Instant;
 

@@ -42,7 +42,8 @@ pub(crate) async fn erase_here(keyspace: &Keyspace, state: &Arc<ServerState>) ->
     on_own_thread(&ERASING, erase).await.unwrap_or_else(|error| all_files(&error.to_string()))
 }
 
-/// Lists the set-aside folders. They may be the last copy of other writes, so they are never erased.
+/// Lists the folders in `dir` that hold set-aside old stores, as lines for the operator. They are never erased, because
+/// they may have the only copy of some writes.
 pub(super) fn kept_folders(dir: &Path) -> Vec<String> {
     match set_aside::list(dir) {
         Ok(folders) => folders.iter().map(|folder| format!("{} (delete it by hand)", folder.path.display())).collect(),

@@ -28,7 +28,7 @@ pub struct Inheritance {
     pub(crate) tokens: Arc<Tokens>,
 }
 
-/// The `MemberAdd` calls that make a single node become a member.
+/// The pending `MemberAdd` calls for which a single node is reopened as a Raft member, and the state that it keeps.
 #[derive(Debug)]
 pub struct Growth {
     pub inheritance: Inheritance,
@@ -38,7 +38,7 @@ pub struct Growth {
 }
 
 impl Growth {
-    /// Executes the calls on the new member, and answers them.
+    /// Executes the pending `MemberAdd` calls on `member`, which is the reopened node, and sends their replies.
     pub async fn complete(mut self, member: Node, state: Arc<ServerState>) {
         let mut next = Some(self.first);
         while let Some(Addition { id, change, reply }) = next {

@@ -17,7 +17,8 @@ use crate::protocol::{KeysHash, PeerAnswer, PeerQuestion};
 /// A member that has not answered after this time is left out of one comparison.
 const HASH_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
-/// Decides by the hashes that have this member's compacted revision. The others are not comparable.
+/// Compares `own` with the members' `hashes`, and returns the verdict. A hash with a different compacted revision is
+/// ignored, because it covers different history.
 fn compare(own: KeysHash, mut hashes: BTreeMap<MemberId, KeysHash>, table: &MemberTable) -> Verdict {
     hashes.retain(|_, other| other.compacted == own.compacted);
     Verdict::of(&own, &hashes, table, PartialEq::eq)

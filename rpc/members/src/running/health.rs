@@ -17,8 +17,8 @@ use super::membership::Membership;
 pub(super) const VOLUME_SHORT: &str =
     "the volume of this member is nearly full, so it refuses puts; free space on it or enlarge it";
 
-/// The reason why the disk takes no writes, if it does not: the data directory is gone, the system refuses the WAL,
-/// or the disk is stalled.
+/// Returns why the disk accepts no writes: the data directory is gone, the operating system refuses writes to the WAL,
+/// or the disk is stalled. Returns `None` for a healthy disk.
 pub(super) fn disk_trouble(keyspace: &Keyspace) -> Option<String> {
     let loss = keyspace.server().directory_loss().map(|loss| loss.to_string());
     let refusal = || keyspace.wal_refusal().map(|refusal| refusal.to_string());
@@ -47,7 +47,8 @@ impl Membership {
         }
     }
 
-    /// The answer of a member that is out of service.
+    /// Builds the gRPC error of a stalled member. It names a lost data directory or a refused WAL write if there is
+    /// one, or else `stall`.
     pub(super) fn stall_refusal(&self, stall: Stall) -> Status {
         match (self.keyspace.server().directory_loss(), self.keyspace.wal_refusal()) {
             (Some(loss), _) => status::stalled(&loss),

@@ -35,8 +35,9 @@ impl MemberSettings {
 }
 
 impl Membership {
-    /// Confirms the quorum once per heartbeat while this member leads and has leases. The last confirmation's window is
-    /// open only while the next confirmation is overdue. At all other times, each renewal asks the quorum.
+    /// Confirms the leadership with a ReadIndex request once per heartbeat, while this member leads and has leases.
+    /// Each confirmation yields a window for renewing leases without the quorum. That window is open only while the
+    /// next confirmation is overdue. At all other times, each renewal asks the quorum.
     pub(super) async fn track_grace_period(self: Arc<Self>) {
         let MemberSettings { heartbeat, election, .. } = self.peers.settings;
         let mut window = None::<GracePeriod>;
@@ -68,7 +69,7 @@ impl Membership {
         let wall_asked = SystemTime::now();
         self.handle.read_index().await.ok()?;
 
-        // The answer may have come from a new leader.
+        // The read index may have come from a new leader, in which case it does not confirm this one.
         if self.handle.newest_term() != term || !self.keyspace.replica().keeps_time() {
             return None;
         }
@@ -83,8 +84,9 @@ impl Membership {
         announced.min().unwrap_or_default().min(self.peers.settings.lease_grace())
     }
 
-    /// Sets the period that this member adds as a new leader to the longest one announced. Its own may have been longer
-    /// before a restart, but the last leader's window also ends within the period of every other voter.
+    /// Sets the grace period that this member adds to leases when it becomes leader: the longest of its own and those
+    /// that its peers have announced. Its own is not enough, because it may have announced a longer one before a
+    /// restart. The peers' periods cover that case, because a leader's window is no longer than any member's period.
     pub(super) fn adopt_longest_grace(&self) {
         let others = self.others();
         let known = self.peers.known();
@@ -98,8 +100,8 @@ impl Membership {
         window.term == self.handle.newest_term() && Instant::now() < window.end && SystemTime::now() < window.wall_end
     }
 
-    /// Renews a lease as soon as a window is open, and returns its TTL. Only a quorum can tell that a lease is gone, so
-    /// this never resolves for one that is unknown or overdue.
+    /// Waits until a window for renewals without the quorum is open, renews the lease `id`, and returns its TTL. Never
+    /// resolves if the lease is unknown or overdue, because only a quorum can confirm that a lease is gone.
     pub(super) async fn renew_in_grace_period(&self, id: LeaseId) -> i64 {
         let mut changes = self.grace_period.subscribe();
         while !self.is_in_grace_period() {

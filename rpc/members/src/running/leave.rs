@@ -1,7 +1,7 @@
 //! A member with a corrupt row leaves service for a snapshot transfer only with the leader's permission.
 //!
-//! The leader permits one member at a time, while all other voters are healthy and form a quorum. If no snapshot arrives,
-//! the member retries after 10 minutes.
+//! The leader permits one member at a time, while all other voters are healthy and form a quorum. If no snapshot
+//! arrives, the member retries after 10 minutes.
 
 use std::time::Duration;
 
@@ -40,7 +40,8 @@ impl Membership {
     }
 
     pub(super) async fn grant_leave(&self, from: MemberId) -> bool {
-        // Read the clock before probing. With a later time, a permit could expire after its holder's last answer.
+        // Read the clock before probing. Otherwise an earlier permit could count as expired while its holder, which
+        // answered the probe as healthy, has left service since.
         let now = self.started.elapsed();
         join_all(self.others().into_iter().map(|id| self.peers.probe(id))).await;
 

@@ -16,7 +16,7 @@ use crate::protocol::{PeerAnswer, PeerQuestion};
 use rpc_auth::Tokens;
 
 const SHARE_INTERVAL: Duration = Duration::from_secs(2);
-/// The most tokens in one question, which must fit into `SMALL_BYTES`.
+/// The most tokens in one request to a peer. The request must fit into `SMALL_BYTES`.
 const TOKENS_PER_QUESTION: usize = 100;
 
 impl Membership {

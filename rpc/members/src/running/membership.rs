@@ -56,7 +56,7 @@ pub struct Membership {
     /// Set while this leader waits for an overdue confirmation of its quorum.
     pub(crate) grace_period: watch::Sender<Option<GracePeriod>>,
     pub(crate) started: Instant,
-    /// Only an operator clears NOSPACE.
+    /// True if a NOSPACE alarm stays until an operator clears it.
     pub(crate) has_sticky_alarms: bool,
     pub(crate) stall: watch::Sender<Option<Stall>>,
     pub(crate) readiness: watch::Sender<Readiness>,
@@ -91,7 +91,8 @@ impl Membership {
         self.view.borrow().table.members.get(&self.id()).is_some_and(|own| own.is_learner)
     }
 
-    /// Resolves when this member cannot go on, after recording that for later starts if needed. May fsync a file.
+    /// Waits until this member has left Raft, and returns the reason. If the reason must restrict later starts, it is
+    /// first recorded in the data directory, which may fsync a file.
     pub(super) async fn departed(&self) -> Departure {
         let departure = self.handle.departed().await;
         if let Err(error) = store_departure(&departure, &self.peers.own, self.handle.store(), &RealFs, &self.dir) {
@@ -100,21 +101,23 @@ impl Membership {
         departure
     }
 
-    /// Limits the wait for a quorum. A write that times out may still happen.
+    /// Runs `work`, which may wait for a quorum, under the request timeout. A timeout gives `OutcomeUnknown`, because a
+    /// write may still commit.
     pub async fn in_time<T>(&self, work: impl Future<Output = T>) -> Result<T, storage::Error> {
         timeout(REQUEST_TIMEOUT + 2 * self.peers.settings.election, work)
             .await
             .map_err(|_| storage::Error::OutcomeUnknown)
     }
 
-    /// Asks the leader to renew a lease, or for its remaining seconds. `None` if there is no such lease.
+    /// Sends the leader `question`, which is `Renew` or `TimeToLive`, and returns the lease's TTL in seconds; `None` if
+    /// there is no such lease.
     pub(super) async fn seconds(&self, question: PeerQuestion) -> Result<Option<i64>, Status> {
         let asked =
             self.ask_leader(question, |answer| if let PeerAnswer::Seconds(left) = answer { Some(left) } else { None });
         self.in_time(asked).await.map_err(|error| status::of(&error))
     }
 
-    /// Changes a member through the leader, and returns the new table.
+    /// Asks the leader to apply the membership `change` to the member `id`, and returns the new table of members.
     pub async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
         self.in_time(self.change_whenever(id, change)).await.map_err(|error| status::of(&error))?
     }
@@ -142,7 +145,8 @@ impl Membership {
         if to == self.id() { self.answer(question).await } else { self.peers.ask(to, &question).await }
     }
 
-    /// Asks until a leader answers. A question to a hanging leader is abandoned soon after the next election begins.
+    /// Sends `question` to the current leader, and repeats it until `pick` accepts an answer. A request to a hanging
+    /// leader is abandoned one heartbeat after the term or the leader changes.
     async fn ask_leader<T>(&self, question: PeerQuestion, pick: impl Fn(PeerAnswer) -> Option<T>) -> T {
         let mut view = self.view.clone();
         let heartbeat = self.peers.settings.heartbeat;
@@ -165,7 +169,8 @@ impl Membership {
         }
     }
 
-    /// Waits for a quorum, catches up, and publishes name and client URLs. The error is one line.
+    /// Prepares this member to serve: catches up with the quorum, compares its state with the other members', and
+    /// publishes its name and `client_urls` in the table of members. The error is a one-line message.
     pub async fn arrive(&self, client_urls: Vec<String>) -> Result<(), String> {
         let name = self.peers.settings.name.clone();
         let directory = self.peers.own.directory;
@@ -219,7 +224,7 @@ impl Membership {
         self.leaderless_for(2 * self.peers.settings.election).await;
     }
 
-    /// Resolves when this member has known no leader for that long.
+    /// Resolves when this member has known no leader for `length` without interruption.
     pub(super) async fn leaderless_for(&self, length: Duration) {
         loop {
             self.until(|view| view.standing.leader.is_none()).await;
@@ -234,7 +239,7 @@ impl Membership {
         drop(self.view.clone().wait_for(condition).await);
     }
 
-    /// This member's role under a leader, or without one.
+    /// Returns this member's role for the metrics, given the current `leader`.
     pub(crate) fn role(&self, leader: Option<MemberId>) -> Role {
         match leader {
             Some(leader) if leader == self.id() => Role::Leader,

@@ -26,13 +26,13 @@ use rpc_state::state::ServerState;
 
 /// An open server; clones share it.
 ///
-/// On the paths of common calls a member's futures are boxed, so that their timers do not enlarge those of a single
-/// node.
+/// Frequent calls box the future of their `Member` branch, so that its timers do not enlarge the future that a single
+/// node runs.
 #[derive(Clone, Debug)]
 pub enum Node {
-    /// It decides alone, on its own log.
+    /// A single node, which commits to its own WAL without Raft.
     Single(Arc<SingleNode>),
-    /// It shares a log with others, or is ready to.
+    /// A member of a Raft cluster, which may be a cluster of one.
     Member(Arc<Membership>),
 }
 
@@ -51,7 +51,8 @@ impl Node {
         }
     }
 
-    /// The admission that every call passes.
+    /// Builds the checks that run before every client call: authentication, and on a member also leader and stall
+    /// checks.
     pub fn admission(&self, state: &Arc<ServerState>) -> Arc<dyn Admission> {
         let admission = Authenticator { keyspace: self.keyspace().clone(), tokens: Arc::clone(self.tokens()) };
         match self {
@@ -81,7 +82,7 @@ impl Node {
         }
     }
 
-    /// The last committed position, given the last applied one.
+    /// Returns the last committed log position. On a single node that is `applied`, the last applied one.
     pub fn committed(&self, applied: Position) -> Position {
         match self {
             Node::Single(_) => applied,
@@ -102,7 +103,7 @@ impl Node {
     /// Waits for work that may need a quorum. A write that times out may still happen.
     pub async fn in_time<T>(&self, work: Pending<T>) -> Result<T, Error> {
         match self {
-            // Its keyspace times the write out, without a timer for each.
+            // A single node's keyspace enforces the timeout itself, so no timer is needed per write.
             Node::Single(_) => work.await,
             Node::Member(member) => Box::pin(member.in_time(work)).await?,
         }
@@ -113,7 +114,7 @@ impl Node {
         if let Node::Member(member) = self { member.check_not_stalled() } else { Ok(()) }
     }
 
-    /// Makes every acknowledged write visible here.
+    /// Waits until this server has applied every acknowledged write, as a linearizable read requires.
     pub async fn barrier(&self) -> Result<(), Error> {
         match self {
             Node::Single(single) => single.barrier(),
@@ -131,7 +132,8 @@ impl Node {
         }
     }
 
-    /// The seconds that a lease has left, given those that this server counts. Only a leader's count is right.
+    /// Returns the seconds that the lease `id` has left; `None` if there is no such lease. A single node returns
+    /// `counted_here`, the local count. A member asks the leader, because only the leader's count is right.
     pub async fn time_to_live(&self, id: LeaseId, counted_here: i64) -> Result<Option<i64>, Status> {
         match self {
             Node::Single(_) => Ok(Some(counted_here)),
@@ -139,7 +141,7 @@ impl Node {
         }
     }
 
-    /// Changes a member, and returns the new table.
+    /// Applies the membership `change` to the member `id`, and returns the new table of members.
     pub async fn change(
         &self,
         id: MemberId,
@@ -161,7 +163,8 @@ impl Node {
         }
     }
 
-    /// Erases forgotten versions from the files of every member. Returns a text for each file that may still have them.
+    /// Erases forgotten versions from the files of every member. Returns texts that name the files that may still have
+    /// them: one per file on a single node, and one per member in a cluster.
     pub async fn erase(&self, state: &Arc<ServerState>) -> Vec<String> {
         match self {
             Node::Single(single) => {
@@ -172,7 +175,8 @@ impl Node {
         }
     }
 
-    /// The ids of the members that do not confirm that they can apply a bump of the revision. It would stop them.
+    /// Returns the ids of the members that do not confirm that their release can apply a revision bump. A member of an
+    /// older release would stop at such a log entry.
     pub async fn members_without_bump(&self) -> Vec<u64> {
         let Node::Member(member) = self else { return Vec::new() };
         let mut unready = Vec::new();
@@ -184,8 +188,9 @@ impl Node {
         unready
     }
 
-    /// Resolves with the error that ends a stream, so that its client tries another member; `None` if that cannot
-    /// happen.
+    /// Returns a future that resolves with the error that ends a watch stream, so that the client tries another member.
+    /// A stall ends the stream, and so does a lasting loss of the leader if `needs_leader`. Returns `None` for a single
+    /// node, which ends no stream for these reasons.
     pub fn end_of_stream(
         &self,
         needs_leader: bool,
@@ -195,8 +200,9 @@ impl Node {
         Some(async move { member.end_of_watches(needs_leader, has_token).await })
     }
 
-    /// The same for a keep-alive stream. A stall does not end it: its client may have no other endpoint. Without a
-    /// leader it ends sooner, so that a client with another endpoint can still renew in time.
+    /// Like `end_of_stream`, for a lease keep-alive stream; also `None` unless `needs_leader`. A stall does not end the
+    /// stream, because the client may have no other endpoint. Without a leader, it ends sooner than a watch stream, so
+    /// that a client with another endpoint can still renew in time.
     pub fn end_of_renewals(&self, needs_leader: bool) -> Option<impl Future<Output = Status> + Send + use<>> {
         let Node::Member(member) = self.clone() else { return None };
         needs_leader.then_some(async move {
@@ -220,7 +226,7 @@ impl Node {
         }
     }
 
-    /// The reason why a member that serves is not ready yet, if it is not.
+    /// Returns a message that names the peers that cannot call this member yet, while its readiness waits for them.
     pub fn awaited_callers(&self) -> Option<String> {
         if let Node::Member(member) = self { member.awaited_callers() } else { None }
     }
@@ -235,7 +241,8 @@ impl Node {
         matches!(self, Node::Member(member) if member.keyspace.maintenance().is_volume_short()).then_some(VOLUME_SHORT)
     }
 
-    /// Makes a new token valid at every member.
+    /// Sends a new simple token to the other members, and waits until a quorum has it, for an election timeout at most.
+    /// Does nothing for a JWT, or on a single node.
     pub async fn share_token(&self, token: &str) {
         if let Node::Member(member) = self
             && Tokens::is_simple(token)
@@ -245,7 +252,8 @@ impl Node {
         }
     }
 
-    /// A token for a session of the web UI, in place of that of its login. No restart makes it valid after a logout.
+    /// Exchanges the login `token` for the token of a web UI session. A JWT is replaced by a simple token, because a
+    /// revoked JWT would be valid again after a restart. A simple token is returned unchanged.
     pub async fn session_token(&self, token: &str) -> Result<String, Status> {
         let session = self.tokens().revocable(token)?;
         if session != token {
@@ -266,8 +274,9 @@ impl Node {
         }
     }
 
-    /// Renews a lease, and returns its TTL or 0. `authorized_here` does that on this server, with `barrier` and
-    /// `renew`. A member avoids it, because a barrier may wait for the disk.
+    /// Renews the lease `id` for `caller`, and returns its TTL; 0 if there is no such lease. The future
+    /// `authorized_here` authorizes and renews on this server, with `barrier` and `renew`. A member that knows the
+    /// caller asks the leader first and runs that future only as a fallback, because a barrier may wait for the disk.
     pub async fn renew_as(
         &self,
         caller: impl FnOnce() -> Option<Caller>,
@@ -283,8 +292,8 @@ impl Node {
         authorized_here.await
     }
 
-    /// Resolves when a member has caught up with a quorum, so that no client sees it go back in time.
-    /// After a recovery, any node has raised its revision by then.
+    /// Waits until this server may serve clients. A member first catches up with a quorum, so that no client sees it go
+    /// back in time. After a recovery, both a member and a single node also raise the revision.
     pub async fn arrive(&self, client_urls: Vec<String>) -> Result<(), StartError> {
         let member = match self {
             Node::Single(single) => return finish_single_recovery(single).await,
@@ -317,7 +326,8 @@ impl Node {
         }
     }
 
-    /// Resolves when the others can do without this server for a snapshot transfer. A single node waits for ever.
+    /// Waits until the leader permits this member to leave service and fetch a snapshot. Never resolves on a single
+    /// node.
     pub async fn await_leave(&self) {
         match self {
             Node::Single(_) => pending().await,
@@ -339,7 +349,8 @@ impl Node {
         }
     }
 
-    /// Resolves when the server cannot go on as what it is.
+    /// Waits until this server must stop serving, and returns the reason: a member has left Raft, or a cluster expects
+    /// one of its members at a single node's peer URLs.
     pub async fn departed(&self) -> Departure {
         match self {
             Node::Single(single) => Departure::Diverged(single.displaced().await),

@@ -20,14 +20,16 @@ const OUTGROWN: &str = "this directory is a copy from before the cluster grew, w
 static CALLED_REMOVED: RareLine = RareLine::new();
 
 impl Membership {
-    /// Stops this member if it is a sole voter, and the caller has a later table. Returns true if it stops.
+    /// Stops this member if it is the only voter in its own table of members, and `caller` has a later edition of that
+    /// table. This member's directory must then be an old copy. Returns true if the member stops.
     pub(super) async fn give_way_to_successor(&self, caller: &PeerGreeting) -> bool {
         // Check the newest table too, because the view may lack a member that this one has just added.
         let is_outgrown = |table: &_| self.peers.own.is_outgrown_by(caller, &self.peers.settings.identity(), table);
         if !is_outgrown(&self.view().table) || !is_outgrown(&self.handle.store().newest_table()) {
             return false;
         }
-        // Ask the caller first: 0.4.0 did not raise the edition above the old cluster's in `--force-new-cluster`.
+        // If members were removed, check the caller's table before stopping. In 0.4.0, `--force-new-cluster` did not
+        // raise the table's edition above the old cluster's, so a later edition may come from that old cluster.
         if !self.view().table.removed.is_empty() && self.cluster_report_at(&caller.peer_urls).await.is_none() {
             return false;
         }
@@ -37,8 +39,8 @@ impl Membership {
         true
     }
 
-    /// While this member has no leader, asks the members of `--initial-cluster` whether it was removed. The members of
-    /// its own table may all be gone.
+    /// While this member has no leader, asks the servers in `--initial-cluster` whether it was removed, and stops it if
+    /// a majority says so. It asks those servers because the members in its own table may all be gone.
     pub(super) async fn ask_listed_members(self: Arc<Self>) {
         let settings = &self.peers.settings;
         let listed: Vec<_> = settings.initial_cluster.iter().filter(|(name, _)| **name != settings.name).collect();

@@ -38,7 +38,7 @@ pub(crate) struct PeerPort {
 #[derive(Debug)]
 struct PortState {
     identity: ServerIdentity,
-    /// The id that these flags give an initial member.
+    /// The member id that this server's peer URLs and token would give it as an initial member, as etcd computes it.
     initial_member: MemberId,
     is_forced: bool,
     /// Unset while a new directory waits for calls.
@@ -53,7 +53,8 @@ struct ListeningNode {
     own: PeerGreeting,
     /// A table with this node as its only member, and with the ids of the removed members.
     table: MemberTable,
-    /// True if an older release has turned it from a member into a single node, without listing the removed members.
+    /// True if an older release has converted this directory from a member to a single node without recording the
+    /// removed members. A caller from the same cluster may then be one of them.
     has_unknown_past: bool,
 }
 
@@ -75,14 +76,16 @@ impl PeerPort {
         Ok(PeerPort { state, listener })
     }
 
-    /// Blocks until a cluster that lists these URLs would have called. Errors: `Refused` if one did.
+    /// Blocks for as long as a running cluster with a member at these peer URLs would need to call. Errors: `Refused`
+    /// if such a cluster has called.
     pub(crate) fn await_calls(&self, settings: &MemberSettings) -> Result<(), StartError> {
         let silence = settings.call_wait().min(CALL_WAIT_MAX);
         let called = Handle::current().block_on(timeout(silence, self.displaced()));
         called.map_or(Ok(()), |why| Err(StartError::Refused(why)))
     }
 
-    /// Answers for this node from now on. `table` has its row. Errors: those of reading the marker files.
+    /// Ends the wait of a new directory: from now on, peers get answers about `keyspace`. `table` lists this node as
+    /// its only member. Errors: those of reading the marker files.
     pub(crate) fn answer_for(&self, keyspace: &Keyspace, dir: &Path, table: MemberTable) -> Result<(), StartError> {
         let removed = MarkerFile(Entry::RemovedMembers).read_ids(dir)?;
         let status = keyspace.status();
@@ -133,7 +136,8 @@ impl PortState {
     fn answer(&self, greeting: &PeerGreeting, question: &PeerQuestion) -> PeerAnswer {
         let node = self.node.get();
         if matches!(question, PeerQuestion::IsFounding) {
-            // This node may be an initial member whose `--initial-cluster` lists only itself.
+            // A blank node answers yes, because it may be an initial member whose `--initial-cluster` lists only
+            // itself.
             return PeerAnswer::IsFounding(node.is_some_and(|node| node.served.is_blank()));
         }
         if greeting.cluster == 0 {
@@ -154,7 +158,7 @@ impl PortState {
         PeerAnswer::Refused(if of_own_cluster.is_some() { PeerRefusal::Stranger } else { PeerRefusal::OtherCluster })
     }
 
-    /// Reacts to the call of a running cluster.
+    /// Handles a call from a running cluster: either logs a warning, or sets `displaced`, which stops this node.
     fn hear(&self, greeting: &PeerGreeting) {
         let why = match self.node.get() {
             None if self.identity.kinship(greeting) == Kinship::Foreign => {

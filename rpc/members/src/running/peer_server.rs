@@ -109,7 +109,8 @@ impl Membership {
         table.members.len() <= 1 && table.removed.is_empty()
     }
 
-    /// Handles a call from another cluster. A new cluster of one may have to give way: it may have a member's address.
+    /// Handles a call from another cluster. If this member has always been alone and its keyspace is new, it may have
+    /// to stop: it may be running with an empty volume at the address of one of the caller's members.
     async fn hear_other_cluster(&self, greeting: PeerGreeting) {
         if !self.was_always_alone() {
             return displacement::warn_of_stray_call(&greeting);

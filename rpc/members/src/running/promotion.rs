@@ -10,11 +10,13 @@ use super::membership::Membership;
 use crate::member_ids::is_marked;
 
 impl Membership {
-    /// Asks for the promotion until it succeeds. Returns at once unless this member is a learner with a marked id.
+    /// Asks the leader to promote this learner, until that succeeds. Returns at once unless this member is a learner
+    /// whose id marks it for promotion (see `member_ids.rs`).
     pub(crate) async fn claim_vote(self: Arc<Self>) {
         let id = self.id();
         while is_marked(id) && self.is_learner() {
-            // Wait until this directory is published, so that no other directory can vote under this id.
+            // Wait until the table of members has this directory's id, so that no other directory can vote under this
+            // member id.
             if self.view().table.published(id).is_some() && self.keyspace.replica().caught_up().await.is_ok() {
                 match self.change(id, MemberChange::Promote).await {
                     Ok(_) => return info!("this member has caught up, and is a voter now"),

@@ -1,9 +1,9 @@
 //! A member is ready once the others can call it. So a rolling update waits until their DNS has its new address.
 //!
-//! While it starts, a member serves no HTTP/2 at its client URLs, so that gRPC clients use another member. Probes and the
-//! JSON gateway use HTTP/1.1, which TLS selects for a client that offers both. Once its data is open, the member admits
-//! gRPC clients if the others seem to have no quorum. When the others begin to serve, such a connection ends after its next
-//! call.
+//! While it starts, a member serves no HTTP/2 at its client URLs, so that gRPC clients use another member. Probes and
+//! the JSON gateway use HTTP/1.1, which TLS selects for a client that offers both. Once its data is open, the member
+//! admits gRPC clients if the others seem to have no quorum. When the others begin to serve, such a connection ends
+//! after its next call.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,8 @@ use tracing::warn;
 
 use super::membership::Membership;
 
-/// The longest wait for the others' calls. DNS caches keep an old address for 30 s; a longer one-way link is accepted.
+/// The longest time that readiness waits for the other members to call this one. DNS caches keep an old address for 30
+/// s. After this wait, the member becomes ready even if some peers still cannot call it.
 const CALLERS_WAIT_MAX: Duration = Duration::from_secs(45);
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -55,7 +56,8 @@ impl Membership {
     }
 
     pub(super) async fn await_callers(self: Arc<Self>) {
-        // Check the URLs once the table is current, or after a timeout: wrong URLs can prevent catching up.
+        // Compare the flag's peer URLs with the stored ones once this member has caught up, or after a timeout: wrong
+        // URLs can prevent catching up.
         let mut readiness = self.readiness.subscribe();
         let mut caught_up = async || drop(readiness.wait_for(|now| *now != Readiness::Starting).await);
         drop(timeout(2 * self.peers.silence_timeout(), caught_up()).await);

@@ -21,7 +21,8 @@ pub(super) async fn finish_recovery(keyspace: &Keyspace) -> Result<(), StartErro
     Ok(())
 }
 
-/// Like `finish_recovery`, for a single node. It also raises for `--force-new-cluster`; a crash may repeat that.
+/// Like `finish_recovery`, for a single node. It also raises the revision for a pending `--force-new-cluster`. After a
+/// crash, the next start may raise it a second time.
 pub(super) async fn finish_single_recovery(node: &SingleNode) -> Result<(), StartError> {
     let keyspace = &node.keyspace;
     match &node.dir {
@@ -40,7 +41,7 @@ pub(super) async fn finish_single_recovery(node: &SingleNode) -> Result<(), Star
 }
 
 impl Node {
-    /// Raises the revision above a state that clients may have seen, and that this store lacks.
+    /// Raises the revision above that of `seen`, a state that clients may have read but that this store lacks.
     pub async fn raise_above(&self, seen: RecoveredState) -> Result<(), StartError> {
         let keyspace = self.keyspace();
         while keyspace.revision() <= seen.revision && assigns_revisions(keyspace) {

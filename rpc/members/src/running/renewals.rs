@@ -1,7 +1,8 @@
 //! Renews a lease through the leader. For a live lease, that waits for no disk and no `apply` on any member.
 //!
-//! `cluster::guards::renewal` chooses whom to ask. The member that renewed last counts as slow after two heartbeats. The
-//! client's stream stays open meanwhile, and the answer has the revision of the client's own member.
+//! `cluster::guards::renewal` chooses which members to ask. The member that granted the last renewal is asked first,
+//! and counts as slow after two heartbeats. The client's keep-alive stream stays open meanwhile. The response has the
+//! revision of the member that the client is connected to.
 
 use std::pin::pin;
 
@@ -23,7 +24,7 @@ use crate::protocol::{PeerAnswer, PeerQuestion, Renewal};
 static CHECKS: Semaphore = Semaphore::const_new(4);
 
 impl Membership {
-    /// Asks until a member renews, and returns the TTL; 0 if there is no such lease.
+    /// Asks members to renew the lease `id` until one does, and returns the TTL; 0 if there is no such lease.
     ///
     /// A leader gives no reason for a refusal. So once the likely leader has refused, `authorized_here` runs too. That
     /// future catches up, and checks the caller's permissions on this member.
@@ -105,7 +106,9 @@ impl Membership {
         self.standing().leader.is_some() || self.with_health_table(|table| table.does_another_serve())
     }
 
-    /// Renews a lease as the leader. It checks permissions before and after, as a catch-up can attach more keys.
+    /// Renews the lease `id` as the leader, and returns its TTL, or 0 if it is gone. Returns `None` to refuse. The
+    /// permissions of `caller` are checked before and after, because writes applied meanwhile can attach more keys to
+    /// the lease.
     pub(super) async fn renew_for(&self, caller: Caller, id: LeaseId) -> Option<i64> {
         if !self.leads() && !self.is_in_grace_period() {
             return None;

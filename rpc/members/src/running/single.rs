@@ -30,14 +30,14 @@ pub struct SingleNode {
     pub(crate) keyspace: Keyspace,
     pub(crate) tokens: Arc<Tokens>,
     pub(crate) id: MemberId,
-    /// Without it the node cannot grow, and the text says why.
+    /// The listener at the peer URLs, or a message that says why there is none. Without it, `MemberAdd` is refused.
     pub(crate) port: Result<PeerPort, String>,
     /// `None` for a command that works on a stopped store.
     pub(crate) dir: Option<PathBuf>,
-    /// From the flags and the [`StoredRow`].
+    /// This node's row in `MemberList`, built from the flags and the [`StoredRow`].
     row: Arc<Mutex<MemberRow>>,
     additions: mpsc::Sender<Addition>,
-    /// `growth` takes it.
+    /// The receiving end of `additions`, until `growth` takes it.
     waiting: Mutex<Option<mpsc::Receiver<Addition>>>,
     /// True once a member may be serving the directory.
     is_retired: AtomicBool,
@@ -69,12 +69,14 @@ impl SingleNode {
         MemberTable { members: [(self.id, self.row.lock().clone())].into(), ..MemberTable::default() }
     }
 
-    /// Errors: `Stopped` on a connection that has outlived the single node, which lacks the writes of the member.
+    /// Runs the barrier of a linearizable read. Errors: `Stopped` once the node is being reopened as a member. An old
+    /// connection may still reach this keyspace, which lacks the member's writes.
     pub(super) fn barrier(&self) -> Result<(), Error> {
         if self.is_retired.load(Ordering::SeqCst) { Err(Error::Stopped) } else { self.keyspace.server().barrier() }
     }
 
-    /// Returns the table after the change.
+    /// Applies the membership `change` to the member `id`, and returns the new table. A single node accepts only the
+    /// addition of a member, and an update of its own peer URLs.
     pub(crate) async fn change(
         &self,
         id: MemberId,
@@ -117,7 +119,7 @@ impl SingleNode {
         outcome.await.map_err(|_| status::stopped())?
     }
 
-    /// Resolves at the first `MemberAdd`. Only one call of it ever resolves.
+    /// Waits for the first `MemberAdd`. Only the first call of this function can resolve; later ones wait for ever.
     pub(crate) async fn growth(&self) -> Growth {
         let Some(mut later) = self.waiting.lock().take() else { return pending().await };
         let first = later.recv().await.expect("`self` has a sender");
@@ -133,7 +135,8 @@ impl SingleNode {
         }
     }
 
-    /// Resolves, with one line, when a cluster turns out to expect one of its members at this node's peer URLs.
+    /// Waits until a cluster turns out to expect one of its members at this node's peer URLs, and returns a one-line
+    /// reason to stop.
     pub(super) async fn displaced(&self) -> String {
         match &self.port {
             Ok(port) => port.displaced().await,

@@ -29,9 +29,9 @@ use super::membership::Membership;
 use crate::protocol::{PeerAnswer, PeerQuestion, SMALL_BYTES, StateAnswer, StateQuestion};
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
-/// A round covers the changes of at most so many frames: half of those that a keyspace remembers.
+/// The most frames whose changes one round compares. It is half of the frames that a keyspace remembers for that.
 const FRAMES_MAX: u64 = 8192;
-/// A longer key is truncated in the question, which must fit into `SMALL_BYTES`.
+/// The sample's start key is truncated to this length, because the request to a peer must fit into `SMALL_BYTES`.
 const KEY_BYTES_MAX: usize = SMALL_BYTES / 2;
 static SAMPLING: Semaphore = Semaphore::const_new(2);
 
@@ -83,7 +83,8 @@ impl Membership {
         }
     }
 
-    /// One round. It ends as soon as a quorum agrees with this member.
+    /// Compares this member's state with the others' once, starting at `progress`, and acts on the verdict. Stops
+    /// waiting for answers as soon as a quorum agrees with this member.
     pub(super) async fn compare_state(&self, progress: &mut Progress) -> Verdict {
         let table = self.view().table;
         if table.members.len() == 1 {
@@ -121,8 +122,9 @@ impl Membership {
         verdict
     }
 
-    /// Acts on the verdict about `subject`. A member that differs from the quorum fetches a snapshot, and replays its
-    /// own log on top. If it then differs again, that log is wrong.
+    /// Acts on `verdict`; `subject` names what was compared, for messages. A member that differs from the quorum
+    /// fetches a snapshot, and replays its own log on top. If it then differs again, that log is wrong, and the member
+    /// leaves Raft.
     pub(super) async fn act_on_verdict(&self, verdict: Verdict, subject: &str) {
         if verdict != Verdict::Unknown {
             self.peers.metrics.peers.set_differs(verdict != Verdict::Sound);
@@ -161,7 +163,7 @@ impl Membership {
         }
     }
 
-    /// Answers another member.
+    /// Answers a peer's comparison request. Catches up first if this member has not applied `question.position` yet.
     pub(super) async fn tell_state(&self, question: StateQuestion) -> Option<StateAnswer> {
         if self.keyspace.status().applied < question.position {
             self.keyspace.replica().caught_up().await.ok()?;
@@ -169,7 +171,8 @@ impl Membership {
         self.read_state(question).await.map(|(answer, _)| answer)
     }
 
-    /// This member's answer, and the first key after its sample.
+    /// Reads this member's fingerprint and checksums for `question`. Also returns the first key after the sampled keys,
+    /// where the next round continues.
     async fn read_state(&self, question: StateQuestion) -> Option<(StateAnswer, Option<Key>)> {
         let fingerprint = self.keyspace.replica().fingerprint(question.position)?;
         let changes = self.keyspace.replica().changes_sum(question.since, question.position);

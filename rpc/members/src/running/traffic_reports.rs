@@ -48,7 +48,7 @@ fn traffic_in(answer: PeerAnswer) -> Option<Vec<KeyTraffic>> {
 }
 
 impl Node {
-    /// Asks all members at the same time. It needs no leader.
+    /// Collects the traffic report of every member, asking all of them concurrently. It needs no leader.
     pub async fn traffic_reports(&self, state: &Arc<ServerState>) -> Vec<TrafficReport> {
         let table = &self.table();
         let reports = table.members.keys().map(|id| async move {

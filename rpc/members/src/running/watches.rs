@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::membership::Membership;
 
-/// For so many election timeouts, a stall does not end the stream of a client with a token.
+/// How many election timeouts a stall must last before it ends the watch stream of a client with an auth token.
 const TOKEN_PATIENCE_ELECTIONS: u32 = 30;
 
 impl Membership {
@@ -25,7 +25,8 @@ impl Membership {
         if needs_leader { self.check_leader_for_watch() } else { Ok(()) }
     }
 
-    /// Resolves with the error that ends a stream.
+    /// Waits until this member must end a watch stream, and returns the error for the client. A stall ends the stream,
+    /// but only a long one if `has_token`. If `needs_leader`, so does a lasting loss of the leader.
     pub(super) async fn end_of_watches(&self, needs_leader: bool, has_token: bool) -> Status {
         tokio::select! {
             refusal = self.loss_of_leader(), if needs_leader => refusal,
@@ -34,8 +35,9 @@ impl Membership {
         }
     }
 
-    /// Checks for a leader. A stalled member may not learn of a new one, so it relies on the others' reports. It never
-    /// answers `no leader`: etcd's Go client gives its watches up then, but resumes them after a stall refusal.
+    /// Refuses a watch that requires a leader if there is none. A stalled member may not learn of a new leader, so it
+    /// relies on its peers' health reports. A stalled member also never answers `no leader`: etcd's Go client cancels
+    /// its watches after that error, but resumes them after a stall error.
     fn check_leader_for_watch(&self) -> Result<(), Status> {
         match self.stall() {
             Some(stall) if !self.can_reach_leader() => Err(self.stall_refusal(stall)),
