@@ -145,11 +145,11 @@ impl RaftAdapter {
         }
     }
 
-    /// Steps the answer to a heartbeat, without resending the entries that are in flight to that follower.
+    /// Steps a heartbeat response, and keeps raft from resending the entries that are in flight to that follower.
     pub(super) fn step_without_resending(&mut self, answer: Message) {
         let from = answer.from;
         let Some(progress) = self.0.raft.mut_prs().get_mut(from) else { return };
-        // In this state raft sends no entries.
+        // Set the follower's progress to `Snapshot` for this one step, because raft sends no entries in that state.
         let state = std::mem::replace(&mut progress.state, ProgressState::Snapshot);
         let paused = progress.paused;
 
@@ -168,7 +168,8 @@ impl RaftAdapter {
         self.0.raft.msgs.push(question);
     }
 
-    /// Lets raft probe a follower again if the follower confirms only the entries before the last probe.
+    /// Unpauses the probing of a follower if `confirmation` acknowledges exactly the entry before the last probe. The
+    /// probe itself may have been lost then, and raft may send it again.
     pub(super) fn resume_lost_probe(&mut self, confirmation: &Message) {
         if let Some(progress) = self.0.raft.mut_prs().get_mut(confirmation.from)
             && progress.state == ProgressState::Probe
@@ -183,7 +184,7 @@ impl RaftAdapter {
         self.0.raft.send_append(to);
     }
 
-    /// Steps an append, and confirms no entry after `last`.
+    /// Steps `append`, and lowers the index in raft's `MsgAppendResponse` to at most `last`.
     pub(super) fn step_confirming_at_most(&mut self, append: Message, last: u64) {
         self.step(append);
         if let Some(answer) = self.0.raft.msgs.last_mut()
@@ -200,7 +201,8 @@ impl RaftAdapter {
         self.0.raft.msgs.iter_mut().skip(before).for_each(|heartbeat| heartbeat.context = context.clone());
     }
 
-    /// Answers a read with the current commit index. The caller must know that this member still leads.
+    /// Answers the ReadIndex request `question` with the current commit index, without a round of heartbeats. The
+    /// caller must know that this member still leads.
     pub(super) fn answer_read(&mut self, question: Message) {
         let index = self.raft.raft_log.committed;
         let answer = self.message(MessageType::MsgReadIndexResp, question.from);

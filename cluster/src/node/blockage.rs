@@ -12,17 +12,18 @@ use super::RaftNode;
 
 /// Writes count as blocked after this many election timeouts without progress.
 pub(super) const BLOCKED_ELECTIONS: usize = 5;
-/// The proposals that a member tracks: the committer has up to eight frames in flight, and one fence.
+/// The most proposals that a member tracks. The committer has up to eight frames in flight, and one *fence*: an empty
+/// frame that cancels them.
 const PROPOSED_MAX: usize = 9;
 
 /// Why the writes of a member that knows a leader do not commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteBlockage {
-    /// No quorum confirms the entries in its log.
+    /// No quorum acknowledges the entries in this member's log.
     #[error("writes do not commit; check the disks of the other members, and the links between the members")]
     NoCommit,
-    /// Its proposals do not come back from the leader.
+    /// This member's proposals do not come back from the leader as log entries.
     #[error("the writes of this member do not come back from the leader; check the link between them, and its MTU")]
     LostProposals,
 }
@@ -42,13 +43,14 @@ pub(super) struct WriteWaits {
 
 struct OwnFrame {
     bytes: Bytes,
-    /// True once the leader has sent the frame back. The committer still repeats the frame until it has applied it,
-    /// which on a full volume is much later.
+    /// True once the frame has arrived in an append from the leader. The committer keeps proposing the frame until it
+    /// has applied it, which on a full volume is much later; those repeats do not count as waiting.
     is_back: bool,
 }
 
 impl RaftNode {
-    /// Why writes are blocked, if they are. Without a leader it is `None`, because that already explains the wait.
+    /// Returns why writes are blocked, or `None` if they are not. Also returns `None` while there is no leader, because
+    /// the missing leader already explains the wait.
     pub(crate) fn write_blockage(&self) -> Option<WriteBlockage> {
         self.view.standing.leader?;
         if self.has_commit_waited(BLOCKED_ELECTIONS) {
@@ -72,7 +74,8 @@ impl RaftNode {
         waits.waiting_since.is_some_and(|since| waits.last_proposed_at - since >= self.return_ticks_max())
     }
 
-    /// Records a proposal of this member.
+    /// Records that this follower has proposed `frame`, and starts timing until the leader sends it back as a log
+    /// entry. Does nothing on a leader.
     pub(super) fn await_return(&mut self, frame: &Bytes) {
         if self.leads() {
             return;
@@ -106,7 +109,8 @@ impl RaftNode {
     pub(super) fn time_writes(&mut self) {
         let raft = &self.raw.raft;
         let committed = raft.raft_log.committed;
-        // Each term begins with an entry, which this member may not have received.
+        // A term without a committed entry also counts as waiting: each leader begins its term with an empty entry,
+        // which this member may not have received.
         let is_waiting = raft.raft_log.last_index() > committed || !raft.commit_to_current_term();
         let waits = &mut self.write_waits;
         let has_stayed = std::mem::replace(&mut waits.committed, committed) == committed;

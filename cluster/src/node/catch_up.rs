@@ -16,7 +16,8 @@ impl RaftNode {
         }
     }
 
-    /// Sends each follower the entries that are in memory and fit its window. The first missing entry requests a read.
+    /// Sends each lagging follower the old entries that have been read from the disk, as far as its in-flight window
+    /// allows. When raft asks for an entry that has not been read yet, the store records a request to read it.
     pub(super) fn send_read_entries(&mut self) {
         for id in self.followers_behind_cache() {
             while let Some(next) = self.next_old_entry(id) {
@@ -28,7 +29,8 @@ impl RaftNode {
         }
     }
 
-    /// Frees the memory of entries for which no follower waits.
+    /// Frees the old entries that were read from the disk, unless a live follower still needs entries older than the
+    /// cache.
     pub(super) fn drop_unneeded_entries(&self) {
         if !self.followers_behind_cache().into_iter().any(|id| self.is_alive(id)) {
             self.store.drop_read_entries();

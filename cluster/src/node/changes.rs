@@ -16,7 +16,7 @@ use crate::table::{ChangeRefusal, MemberChange, MemberTable};
 /// The election timeouts after which a roll call fails.
 const ROLL_CALL_ELECTIONS: usize = 2;
 
-/// A requested membership change, which becomes one new table.
+/// A requested membership change. It is proposed as one log entry with the whole new table of members.
 pub(crate) struct AskedChange {
     pub(crate) id: MemberId,
     pub(crate) change: MemberChange,
@@ -28,7 +28,8 @@ pub(crate) struct AskedChange {
 pub(super) struct RollCall {
     asked: AskedChange,
     reply: oneshot::Sender<ChangeOutcome>,
-    /// The context of the roll call's heartbeats, which the answers repeat. It is shorter than any read's context.
+    /// The context of the roll call's heartbeats, which the responses echo. It is shorter than any ReadIndex context,
+    /// so raft cannot mistake it for one.
     name: Bytes,
     /// The tick at which the silent members count as down.
     deadline: usize,
@@ -57,7 +58,7 @@ impl RaftNode {
         self.call_the_roll();
     }
 
-    /// Sends the heartbeats of the roll call, or ends it at its deadline.
+    /// Ends the pending roll call if its outcome is known or its deadline has passed. Otherwise sends its heartbeats.
     pub(super) fn call_the_roll(&mut self) {
         self.conclude_roll_call();
         let Some(call) = &self.roll_call else { return };
@@ -99,8 +100,9 @@ impl RaftNode {
         }
     }
 
-    /// The table after a change, unless the cluster could then lack a quorum. Adding a second voter is exempt: that
-    /// voter cannot start before it is added.
+    /// Builds the table of members that results from the change. Refuses the change if the cluster could then lack a
+    /// quorum; `answers` tells which members count as reachable. Adding a second voter is exempt from the check that a
+    /// quorum has started, because that voter cannot start before it is added.
     fn next_table(
         &self,
         &AskedChange { id, ref change, successor }: &AskedChange,

@@ -14,7 +14,7 @@ use super::notes::MessageNotes;
 use super::{Departure, RaftNode};
 
 impl Departure {
-    /// The departure of a member that has committed entries which its cluster lacks.
+    /// Builds the error that stops a member which has committed entries that its cluster lacks.
     pub fn diverged(reason: &str) -> Departure {
         Departure::Diverged(format!(
             "{}{reason}, so a quorum has lost writes that this member has; save them with `sternpost export etcd`, \
@@ -36,7 +36,8 @@ impl RaftNode {
         if let MessageNotes::Heartbeat { committed_term, .. } = notes {
             let own = log.term(message.commit).ok().filter(|term| *term > 0);
             let is_other = own.zip(committed_term).is_some_and(|(own, told)| own != told);
-            // A heartbeat commits only entries that this member has confirmed, so a mismatch means it has lost them.
+            // A heartbeat commits only entries that this member has acknowledged. So if the entry at its commit index
+            // is missing or has another term, this member has lost data.
             return if message.commit > log.last_index() || is_other { Err(Departure::Forgetful) } else { Ok(()) };
         }
 
@@ -67,8 +68,9 @@ impl RaftNode {
         }
     }
 
-    /// Logs a replacement of entries. Raft drops uncommitted entries in every healthy cluster. But if a quorum has lost
-    /// them, this log line is the only trace.
+    /// Logs a warning if the entries in `new` overwrite entries on this member's disk. Raft overwrites uncommitted
+    /// entries in healthy clusters too. But if they were committed and a quorum has lost them, this warning is the only
+    /// trace.
     pub(super) fn report_replaced_entries(&self, new: &[Entry]) {
         let last = self.store.last_synced();
         if let Some(first) = new.first().filter(|first| first.index <= last) {
@@ -88,8 +90,9 @@ impl RaftNode {
             && (has_other_commit || self.contradicts(request.index, request.log_term))
     }
 
-    /// Steps an append. Raft answers an append below its commit index by confirming that index, unchecked. That is
-    /// right only if the committed entries came from this leader. Otherwise this confirms only up to the append's end.
+    /// Steps `append`. If an append lies below the commit index, raft acknowledges the commit index without comparing
+    /// the logs. That is safe only if the entry at the commit index came from the same leader. Otherwise this function
+    /// lowers the acknowledged index to the last index of `append`.
     pub(super) fn take_append(&mut self, append: Message) {
         let (committed, committed_term) = self.raw.raft.raft_log.commit_info();
         let end = append.index + append.entries.len() as u64;
@@ -100,7 +103,8 @@ impl RaftNode {
         }
     }
 
-    /// Marks the database file as wrong, and returns the departure that leads to a resync.
+    /// Marks the database file as wrong, and returns `Departure::Behind`, which makes the member fetch a snapshot.
+    /// Returns `Departure::Failed` if there is no other voter, or if the mark cannot be written.
     pub(super) fn start_over(&self, reason: &str) -> Departure {
         if self.view.table.voters().all(|id| id == self.settings.id) {
             return Departure::Failed(format!("{reason}; no other voter has the state, so restore a snapshot"));
@@ -114,7 +118,8 @@ impl RaftNode {
         Departure::Behind
     }
 
-    /// True if a log with this entry cannot have all entries that are committed here.
+    /// True if a log that has an entry of `term` at `index` cannot contain all entries that are committed on this
+    /// member.
     fn contradicts(&self, index: u64, term: u64) -> bool {
         let log = &self.raw.raft.raft_log;
         let trimmed = log.first_index() - 1;

@@ -23,14 +23,15 @@ impl RaftNode {
         let sent = progress.next_idx - 1;
 
         self.raw.step_without_resending(message);
-        // Each read causes a heartbeat answer too, so send at most one empty append per heartbeat interval.
+        // Each ReadIndex round causes a heartbeat response too, so send a follower at most one empty append per
+        // heartbeat interval.
         if self.asked_for_arrival.insert(MemberId(from)) {
             self.raw.ask_for_arrival(from, sent);
         }
     }
 
     pub(super) fn take_confirmation(&mut self, message: Message) {
-        // Only a member whose log has diverged confirms entries that the leader lacks.
+        // Ignore an acknowledgement of entries that this leader lacks. Only a member whose log has diverged sends one.
         if message.index > self.raw.raft.raft_log.last_index() {
             return;
         }

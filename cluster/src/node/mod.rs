@@ -10,8 +10,8 @@
 //! - `pace.rs` reacts to a slow disk, and `out_of_space.rs` to a full one.
 //! - `blockage.rs` notices writes that do not commit. `resignation.rs` deposes a leader whose link is the cause.
 //!
-//! The rules change raft's state only through `adapter.rs`, which lists each edit. The facts that they exchange travel in
-//! message fields that raft does not read (`notes.rs`), so members of older releases ignore them.
+//! The rules change raft's state only through `adapter.rs`, which lists each edit. The facts that they exchange travel
+//! in message fields that raft does not read (`notes.rs`), so members of older releases ignore them.
 
 mod adapter;
 mod blockage;
@@ -66,7 +66,7 @@ pub const TICKS_PER_HEARTBEAT: u32 = 4;
 /// The settings of one member.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeSettings {
-    /// Its id.
+    /// The id of this member.
     pub id: MemberId,
     /// The election timeout, in ticks. The member campaigns after one to two timeouts without a leader.
     pub election_ticks: usize,
@@ -86,10 +86,11 @@ pub struct ClusterView {
 /// Why a member cannot go on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Departure {
-    /// The leader has trimmed entries that it lacks. It must fetch a snapshot from another member and start again.
+    /// The leader has trimmed entries that this member lacks, or this member has begun a resync. The member must fetch
+    /// a snapshot from another member and start again.
     #[error("this member is too far behind, and starts again from the state of another")]
     Behind,
-    /// It was removed.
+    /// This member was removed from the cluster.
     // Start scripts for etcd wait for the words before the semicolon.
     #[error(
         "the member has been permanently removed from the cluster; it can return only through member add, \
@@ -97,13 +98,13 @@ pub enum Departure {
          --force-new-cluster elsewhere, this directory may have writes that the cluster lacks"
     )]
     Removed,
-    /// It lacks entries that it confirmed: its directory was wiped, or is a copy.
+    /// This member lacks entries that it has acknowledged to the leader: its directory was wiped, or is a copy.
     #[error(
         "this member has already been bootstrapped, and its data directory lacks what it confirmed; \
          remove the member, and add it again with an empty directory and --initial-cluster-state=existing"
     )]
     Forgetful,
-    /// It may have writes that its cluster lacks. The text is also stored as the reason in its `StartBan`.
+    /// This member may have writes that its cluster lacks. The text is also stored as the reason in its `StartBan`.
     #[error("{0}")]
     Diverged(String),
     /// Any other failure, described in one line.
@@ -125,7 +126,7 @@ pub(crate) enum NodeInput {
     /// Transfers the leadership to the given member, or else to the best successor.
     HandOver(Option<MemberId>),
     Transfer(MemberId, TransferEvent),
-    /// Begins a resync, for this reason.
+    /// Begins a resync, in which this member replaces its data by another member's snapshot. The string is the reason.
     StartOver(String),
     /// The reader has loaded the requested old entries into memory.
     EntriesRead,
@@ -141,12 +142,12 @@ pub(crate) enum NodeInput {
 pub(crate) trait Surroundings {
     /// Sends messages to a member. Returns false if one was dropped.
     fn send(&mut self, to: MemberId, messages: Vec<PeerMessage>) -> bool;
-    /// The view or the committed position may have changed.
+    /// Reports that `view` or the log's committed position may have changed.
     fn changed(&mut self, view: &ClusterView);
     /// Asks another thread to call `RaftStore::write_ordered`; `NodeInput::Written` follows.
     fn write_beside(&mut self);
-    /// Asks another thread to read old entries from this index on; `NodeInput::EntriesRead` follows. False means that
-    /// the node must read them itself.
+    /// Asks another thread to read log entries from the disk, starting at index `first`; `NodeInput::EntriesRead`
+    /// follows. Returns false if the node must read the entries itself.
     fn read_ahead(&mut self, _first: u64) -> bool {
         false
     }
@@ -156,7 +157,8 @@ pub(crate) struct RaftNode {
     pub(crate) raw: RaftAdapter,
     pub(crate) view: ClusterView,
     pub(crate) reluctant: ReluctantMembers,
-    /// The members that do not answer this one's probes. Raft cannot know them, because followers exchange no messages.
+    /// The members that do not answer this member's probes. Raft cannot tell a follower which members are unreachable,
+    /// because followers exchange no Raft messages.
     pub(crate) absent: Arc<Mutex<BTreeSet<MemberId>>>,
     store: RaftStore,
     settings: NodeSettings,
@@ -166,16 +168,17 @@ pub(crate) struct RaftNode {
     resting_commit: u64,
     /// The last two samples of the commit index, older first. It is sampled four times per election timeout.
     recent_commits: [u64; 2],
-    /// The last entry that every member is known to have.
+    /// The index of the last entry that every member is known to have.
     pub(crate) everywhere: u64,
-    /// Term and index of the last confirmation that was sent since the last heartbeat.
+    /// The term and index of the last successful `MsgAppendResponse` that this member has sent since it last received a
+    /// heartbeat. An identical response is not sent again.
     confirmed: Option<(u64, u64)>,
     /// The tick of each member's last message.
     heard: BTreeMap<MemberId, usize>,
-    /// Proposed tables, by index and term.
+    /// The reply channels of the proposed membership changes, by the index and term of their log entries.
     changes: BTreeMap<(u64, u64), oneshot::Sender<ChangeOutcome>>,
     roll_call: Option<RollCall>,
-    /// The number of roll calls so far, which makes their contexts unique.
+    /// The number of roll calls (see `changes.rs`) so far. It makes the heartbeat context of each roll call unique.
     roll_calls: u64,
     pins: LogPins,
     proposals: Proposals,
@@ -185,7 +188,8 @@ pub(crate) struct RaftNode {
     write_waits: WriteWaits,
     trouble: LeaderTrouble,
     resignation: Resignation,
-    /// The members that were asked since the last heartbeat whether their entries have arrived.
+    /// The followers that were sent an empty append in this heartbeat interval, to check that their entries have
+    /// arrived.
     asked_for_arrival: BTreeSet<MemberId>,
     /// True while the log is out of space. `raw` then has state that the files lack, and must not be used.
     is_silent: bool,
@@ -271,8 +275,8 @@ impl RaftNode {
             && self.store.has_only_cached_frames(unsent.fold(raft.raft_log.applied + 1, u64::min))
     }
 
-    /// How many ticks the thread may sleep, to handle them together afterwards. It is 1 during an election, a leader's
-    /// fsync and the removal of files, which need each tick on time.
+    /// Returns how many ticks the Raft thread may sleep; the thread handles them together afterwards. Returns 1 during
+    /// an election, a leader's fsync and the removal of WAL files, because those need each tick on time.
     pub(crate) fn ticks_to_sleep(&self) -> u32 {
         let raft = &self.raw.raft;
         if self.view.standing.leader.is_none() || self.store.has_file_to_free() {
@@ -330,7 +334,8 @@ impl RaftNode {
         self.heard.insert(from, self.ticks);
         let is_current = message.term >= self.raw.raft.term;
         let is_for_leader = self.leads() && message.term == self.raw.raft.term;
-        // A heartbeat lets a confirmation be repeated, even an old leader's: a confirmation tells it the new term.
+        // After a heartbeat, allow the last `MsgAppendResponse` to be sent again. Do so even for the heartbeat of a
+        // deposed leader, because that response tells it the new term.
         if message.msg_type == MessageType::MsgHeartbeat {
             self.confirmed = None;
         }
@@ -342,9 +347,11 @@ impl RaftNode {
 
         let log = &self.raw.raft.raft_log;
         match (message.msg_type, notes) {
-            // A follower does not forward these, which would lose their sender. The sender retries at the leader.
+            // A follower drops the proposals and ReadIndex requests of other members, because forwarding would lose
+            // their sender. The sender retries at the leader.
             (MessageType::MsgPropose | MessageType::MsgReadIndex, _) if !self.leads() => {}
-            // With a hanging disk, do not campaign: a candidate is silent until its fsync, which could cost the quorum.
+            // Ignore a leadership transfer while the disk hangs. A candidate sends nothing until it has fsynced its
+            // vote, so campaigning could cost the cluster its quorum.
             (MessageType::MsgTimeoutNow, _) if self.has_write_older_than(1) => {}
             (_, MessageNotes::Proposal { echo }) => self.take_proposal(message, echo),
             (_, MessageNotes::ReadQuestion { asked_in }) => self.take_read(message, asked_in),
@@ -360,7 +367,8 @@ impl RaftNode {
             {
                 return Err(Departure::Behind);
             }
-            // If this member has the entry at which a snapshot ends, it confirms that like an empty append.
+            // A `MsgSnapshot` that gets here needs no transfer, because it is stale or this member has the entry at
+            // which it ends. Answer it like an empty append.
             (MessageType::MsgAppend | MessageType::MsgSnapshot, _) => {
                 message.msg_type = MessageType::MsgAppend;
                 self.take_append(message);
@@ -442,7 +450,8 @@ impl RaftNode {
         }
     }
 
-    /// The live voter with the longest log. A voter that is not reluctant is preferred if its log reaches `needed`.
+    /// Returns the other live voter with the longest log. A voter that does not avoid the leadership (is not
+    /// *reluctant*) is preferred if its log reaches the index `needed`.
     fn best_successor(&self, needed: u64) -> Option<MemberId> {
         let is_preferred = |id| !self.reluctant.contains(id) && self.matched(id) >= needed;
         let others = self.view.table.voters().filter(|id| *id != self.settings.id && self.is_alive(*id));

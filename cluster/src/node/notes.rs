@@ -31,11 +31,11 @@ pub(super) struct PinNote {
 /// What a follower tells its leader about writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct FollowerReport {
-    /// It has fsynced every entry that it has received.
+    /// The follower has fsynced every entry that it has received.
     pub(super) is_synced: bool,
-    /// Its proposals do not come back.
+    /// The follower's proposals do not come back from the leader as log entries.
     pub(super) has_lost_proposals: bool,
-    /// It can reach no quorum without its leader.
+    /// The follower cannot reach a quorum that excludes the leader.
     pub(super) needs_leader: bool,
 }
 
@@ -59,7 +59,7 @@ pub(super) enum MessageNotes {
         sent_at: Option<LeaderTick>,
         /// The term of the entry up to which the receiver is to commit.
         committed_term: Option<u64>,
-        /// Every member has that entry.
+        /// Every member has the entry at the heartbeat's commit index.
         is_commit_everywhere: bool,
         pin: Option<PinNote>,
     },
@@ -74,7 +74,7 @@ pub(super) enum MessageNotes {
         echo: Option<LeaderTick>,
     },
     ReadQuestion {
-        /// The asker's term, read after the client's read began.
+        /// The term of the follower that sends the ReadIndex request, taken after the client's read began.
         asked_in: Option<u64>,
     },
     PreVoteAnswer {

@@ -5,8 +5,8 @@
 //! most twice the second, because an entry may wait for a running write. One fast follower is not enough: its election
 //! would need the vote of a member with a slow disk, which may come too late every time.
 //!
-//! The leader hands over after one wait of 1.5 election timeouts for its disk, or after several seconds of waits above one
-//! heartbeat.
+//! The leader hands over after one wait of 1.5 election timeouts for its disk, or after several seconds of waits above
+//! one heartbeat.
 
 use std::collections::VecDeque;
 
@@ -14,14 +14,14 @@ use tracing::warn;
 
 use super::{RaftNode, TICKS_PER_HEARTBEAT};
 
-/// The leader is slow while an entry waits for its fsync longer than a heartbeat, and this many times as long as for
-/// the followers.
+/// The leader's disk counts as slow while an entry has waited for the leader's fsync longer than one heartbeat
+/// interval, and more than this many times as long as for a quorum of followers.
 const SLOWER_FACTOR: usize = 4;
-/// The leader's count of slow ticks halves after this many election timeouts. It hands over when the count reaches this
-/// span, which happens if it is slow for over half of the time.
+/// The period, in election timeouts, at which `Pace::slow_ticks` is halved. The leader transfers the leadership when
+/// that count reaches the ticks of one period, which happens if its disk is slow for over half of the time.
 const SPAN_ELECTIONS: usize = 5;
-/// A member that leads again within this many election timeouts of its transfer keeps the leadership until it stalls.
-/// Otherwise the leadership could go round in circles.
+/// A member that is elected again within this many election timeouts of handing over does not hand over for a slow disk
+/// again in that time. Otherwise the leadership could go round in circles. A stalled disk is handled separately.
 const CIRCLE_ELECTIONS: usize = 60;
 
 /// How long this leader's entries wait for the disks, in ticks.

@@ -15,10 +15,10 @@ use super::{RaftNode, TICKS_PER_HEARTBEAT};
 
 /// The election timeouts that a pin lasts after another member announced it, or after the fetcher was last heard.
 const NAMED_ELECTIONS: usize = 3;
-/// The election timeouts that a fetcher has to fsync the snapshot and start.
+/// How long a fetcher may take to fsync the received snapshot and to start on it, in election timeouts.
 const START_ELECTIONS: usize = 120;
-/// The election timeouts that a fetcher has to catch up, 30 minutes by default. A member that is too slow must not fill
-/// the volumes.
+/// How long a fetcher may take to catch up, in election timeouts: 30 minutes by default. Its pin then expires, so that
+/// the log kept for a member that is too slow does not fill the other members' volumes.
 const CATCH_UP_ELECTIONS: usize = 1800;
 
 /// An event in a snapshot transfer from this member.
@@ -39,7 +39,7 @@ pub(super) struct LogPins {
 
 #[derive(Default)]
 struct LogPin {
-    /// The entries after this one stay.
+    /// The log entries after this index must not be trimmed.
     index: u64,
     /// The number of running transfers from this member to the fetcher.
     transfers: usize,
@@ -57,7 +57,7 @@ impl LogPin {
 }
 
 impl LogPins {
-    /// The last entry up to `upto` that no fetcher needs.
+    /// Returns the highest index up to which the log may be trimmed: `upto`, or the lowest pin if that is lower.
     pub(super) fn limit(&self, upto: u64) -> u64 {
         self.by_fetcher.values().map(|pin| pin.index).fold(upto, u64::min)
     }
@@ -100,7 +100,8 @@ impl RaftNode {
         }
     }
 
-    /// Expires pins. A leader also advances each pin with its fetcher, and renews it until the fetcher is in the tail.
+    /// Removes the expired pins. A leader also advances each pin to the last index that its fetcher has acknowledged.
+    /// It renews the pin until the fetcher needs only the log's tail, or `CATCH_UP_ELECTIONS` have passed.
     pub(super) fn tick_pins(&mut self) {
         let election_ticks = self.settings.election_ticks;
         let mut pins = std::mem::take(&mut self.pins);

@@ -16,7 +16,8 @@ use super::notes::LeaderTick;
 const AGE_ELECTIONS_MAX: usize = 3;
 /// The bytes that the slowest link is expected to transmit in an election timeout: 2 Mbit/s by default.
 const BYTES_PER_ELECTION: usize = 256 << 10;
-/// After so many election timeouts a proposal of any size counts as lost.
+/// The longest time, in election timeouts, for which repeats of a proposal are dropped. After that, the proposal counts
+/// as lost, whatever its size.
 const LOST_ELECTIONS: usize = 8;
 
 /// The proposals that one member remembers.
@@ -56,7 +57,8 @@ impl Proposals {
 }
 
 impl RaftNode {
-    /// Appends a frame, or sends it to the leader. The committer repeats a proposal that is dropped.
+    /// Appends `frame` to the log on a leader, or sends it to the leader on a follower. Drops a recent duplicate, and a
+    /// frame that raft refuses. No error is needed, because the committer proposes a dropped frame again.
     pub(super) fn propose(&mut self, proposer: MemberId, frame: Bytes) {
         let term = self.raw.raft.term;
         let is_duplicate =
@@ -64,7 +66,8 @@ impl RaftNode {
         if is_duplicate || self.raw.propose(proposer.0, frame.clone()).is_err() {
             return;
         }
-        // A leader's entry cannot get lost in its term. A follower's message can, so it allows a repeat sooner.
+        // A leader's entry cannot get lost within its term, so a leader drops repeats for long. A follower's message
+        // can get lost, so a follower drops repeats only while the frame may still be in transit.
         let lost_ticks = LOST_ELECTIONS * self.settings.election_ticks;
         let ticks = if self.leads() { lost_ticks } else { self.travel_ticks(frame.len()).min(lost_ticks) };
         if ticks > 0 {

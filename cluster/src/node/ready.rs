@@ -81,7 +81,8 @@ impl RaftNode {
             self.raw.retain_messages(|message| message.msg_type != MessageType::MsgRequestPreVote);
         }
 
-        // Drop the confirmations that raft repeats at each commit. If the first was lost, a heartbeat allows a repeat.
+        // Raft repeats the same successful `MsgAppendResponse` at each commit, so drop the repeats. In case the first
+        // response was lost, each heartbeat allows one repeat.
         self.raw.retain_messages(|message| {
             let term_and_index = (message.term, message.index);
             !is_confirmation(message) || self.confirmed.replace(term_and_index) != Some(term_and_index)
@@ -102,7 +103,8 @@ impl RaftNode {
         unreached
     }
 
-    /// Fsyncs or queues the `Ready`. Returns the messages that may leave now.
+    /// Fsyncs the entries and the hard state of `ready`, or queues its entries for the writer thread. Returns the
+    /// messages that may be sent now.
     fn persist(
         &mut self,
         ready: &mut Ready,
@@ -126,14 +128,16 @@ impl RaftNode {
             self.store.append(entries.collect(), hard)?;
         }
 
-        // Release only after the fsync: a snapshot with these entries would tell the other voter of its removal.
+        // Give the entries to the committer only after the fsync. Once they are applied, a snapshot from this member
+        // could tell the other voter of its removal.
         if is_strict {
             self.release(ready.committed_entries(), around);
         }
         Ok(messages)
     }
 
-    /// Asserts that a vote or a confirmation is fsynced before it is sent. Messages of an earlier term are exempt.
+    /// Asserts that the vote or the entries that `message` relies on are fsynced before it is sent. Messages of an
+    /// earlier term are exempt.
     fn assert_durable(&self, message: &Message) {
         let vote = match message.msg_type {
             MessageType::MsgRequestVote => Some(self.settings.id.0),
@@ -180,7 +184,8 @@ impl RaftNode {
         }
     }
 
-    /// The voter that stays, if an entry that is not applied yet removes the other of two.
+    /// Returns the remaining voter if the cluster has two voters and an entry that is not applied yet removes one of
+    /// them.
     fn sole_survivor(&self) -> Result<Option<MemberId>, Departure> {
         let log = &self.raw.raft.raft_log;
         if self.view.table.voters().count() == 2 {
@@ -193,7 +198,8 @@ impl RaftNode {
         Ok(None)
     }
 
-    /// Lets the committer have entries that are committed and fsynced here.
+    /// Raises the store's commit index to the last entry in `committed`, so that the committer can apply the entries.
+    /// They must already be fsynced on this member.
     fn release(&self, committed: &[Entry], around: &mut impl Surroundings) {
         if let Some(last) = committed.last() {
             self.store.set_committed(last.index);
@@ -209,7 +215,8 @@ impl RaftNode {
             self.view.table.conf_changes_to(&table).iter().try_for_each(|step| self.raw.apply_conf_change(step))?;
             self.view.table = Arc::new(table);
         } else if entry.content.is_empty() {
-            // An empty entry opens a term. From here on the new leader answers reads.
+            // An empty entry is a new leader's first one. The leader answers ReadIndex requests only once that entry is
+            // committed, so repeat the pending request now.
             self.reads.ask_again();
         }
         if let Some(reply) = self.changes.remove(&(entry.index, entry.term)) {

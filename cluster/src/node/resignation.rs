@@ -1,8 +1,8 @@
 //! Makes a leader *resign* if the network keeps writes from committing, although its heartbeats pass.
 //!
 //! Raft deposes only a leader that no quorum answers. Behind a wrong MTU, the answers arrive and the entries do not. So
-//! each answer to a heartbeat tells whether the follower is waiting for its disk, and whether its proposals get lost. The
-//! leader resigns in two cases:
+//! each answer to a heartbeat tells whether the follower is waiting for its disk, and whether its proposals get lost.
+//! The leader resigns in two cases:
 //!
 //! - A quorum could confirm the leader's entries at once, and does not. A quorum that waits for its disks does not
 //!   count, because every other leader would need those disks too.
@@ -31,12 +31,13 @@ use super::adapter::APPEND_BYTES_MAX;
 use super::blockage::BLOCKED_ELECTIONS;
 use super::notes::FollowerReport;
 
-/// The longest abstention, in election timeouts. Even a reluctant member campaigns within this time.
+/// The longest time, in election timeouts, for which a resigned leader abstains from elections. Even a member that
+/// avoids the leadership campaigns within this time.
 const ABSTAIN_ELECTIONS: usize = 6;
-/// For so many election timeouts after a resignation, the member is a leader's last choice for a transfer.
+/// For this many election timeouts after its resignation, a member is the last choice for a leadership transfer.
 const RELUCTANT_ELECTIONS: usize = 60;
-/// The wait before a resignation doubles with each one that has not helped, up to so many times. That also lets large
-/// entries pass a very slow link.
+/// The wait before a resignation doubles after each resignation that has not helped, at most this many times. The
+/// longer wait also gives large entries the time to pass a very slow link.
 const DOUBLINGS_MAX: u32 = 5;
 
 /// The signs, collected in the leader's current term, that its link blocks writes.
@@ -46,9 +47,10 @@ pub(super) struct LeaderTrouble {
     reports: BTreeMap<MemberId, FollowerReport>,
     /// The index of the entry whose commit the leader is timing.
     awaited: u64,
-    /// The sum of the voters' confirmed indexes, each counted up to `awaited`.
+    /// The sum of the voters' matched indexes, each capped at `awaited`. A change of the sum means that entries arrive.
     progress: u64,
-    /// The ticks since the last progress in which a quorum could have confirmed that entry.
+    /// The ticks, since `progress` last changed, in which `awaited` was uncommitted although a quorum waited for no
+    /// disk.
     undelivered_ticks: usize,
     /// The ticks in a row in which a quorum has reported lost proposals.
     complaint_ticks: usize,
@@ -103,7 +105,8 @@ impl RaftNode {
         self.time_delivery();
         self.time_complaints();
 
-        // Complaints stop counting once a commit has waited one election timeout, so this limit must be longer.
+        // `time_complaints` resets its count once a commit has waited for one election timeout. This limit must be
+        // longer, so that the reset comes first if the proposals are only queued behind a large entry.
         let complaint_ticks_max = self.settings.election_ticks * 3 / 2;
         if self.is_delivery_overdue() {
             self.resign("its entries do not reach a quorum");
@@ -122,7 +125,8 @@ impl RaftNode {
         self.ticks < self.resignation.reluctant_until
     }
 
-    /// True if this member abstains, and the candidate lacks none of its committed entries.
+    /// True if this member abstains, and the candidate that sent `request` lacks none of this member's committed
+    /// entries. The candidate then gets no refusal, although its log is shorter.
     pub(super) fn lets_pass(&self, request: &Message) -> bool {
         let (committed, committed_term) = self.raw.raft.raft_log.commit_info();
         self.abstains() && (request.log_term, request.index) >= (committed_term, committed)
@@ -180,7 +184,7 @@ impl RaftNode {
         let Some(extra_ticks) = self.trouble.undelivered_ticks.checked_sub(ticks_min) else {
             return false;
         };
-        // Do not compute the size on each tick, because that may read the disk.
+        // Call `bytes_on_their_way` only four times per election timeout, because it may read the disk.
         if !extra_ticks.is_multiple_of(election.div_ceil(4)) {
             return false;
         }
@@ -188,7 +192,8 @@ impl RaftNode {
         extra_ticks >= self.travel_ticks(self.bytes_on_their_way()) << self.doublings()
     }
 
-    /// The total size of the next appends to the live followers that lack the awaited entry, which share one link.
+    /// Returns the total bytes of the next append to each follower that lacks the entry `awaited` and waits for no
+    /// disk. The sizes add up because all appends share the leader's link.
     fn bytes_on_their_way(&self) -> usize {
         let log = &self.raw.raft.raft_log;
         let lacking = self.view.table.members.keys().copied().filter(|id| self.waits_for_no_disk(*id));
@@ -217,7 +222,8 @@ impl RaftNode {
         self.live_report(id).is_synced && !self.next_old_entry(id).is_some_and(|next| self.store.is_ordered(next))
     }
 
-    /// A follower's last report. It is all false for a silent member, and for the leader itself.
+    /// Returns the report in the last heartbeat response of follower `id`. All its flags are false if that member has
+    /// been silent for an election timeout, or is the leader itself.
     fn live_report(&self, id: MemberId) -> FollowerReport {
         if self.is_alive(id) { self.trouble.reports.get(&id).copied().unwrap_or_default() } else { Default::default() }
     }

@@ -30,7 +30,8 @@ impl RaftNode {
 
     pub(crate) fn answer_read(&mut self, mut question: Message) {
         assert!(self.leads(), "only a leader answers reads");
-        // `send` strips a tag from every answer, so this answer needs one too.
+        // `send` strips a tag, a suffix that makes the ReadIndex context unique, from every `MsgReadIndexResp`. So this
+        // response needs a tag too.
         question.entries.iter_mut().for_each(|name| self.reads.tag(&mut name.data));
         self.raw.answer_read(question);
     }

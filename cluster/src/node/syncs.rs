@@ -1,7 +1,8 @@
 //! Lets Raft go on while the log's writer thread fsyncs.
 //!
-//! The writer thread fsyncs entries that extend the log in the stored term. Only their confirmations wait for that
-//! fsync. Until then, raft does not count them as stored on this member, and the committer does not get them.
+//! The writer thread fsyncs entries that extend the log in the stored term. Only their *confirmations*, the successful
+//! `MsgAppendResponse`s, wait for that fsync. Until then, raft does not count the entries as stored on this member, and
+//! the committer does not get them.
 //!
 //! A new term, a vote, a replaced entry or a table of members is different. The node itself fsyncs the queue and then
 //! the change, before it sends any message that depends on either.
@@ -13,8 +14,9 @@ use storage::Error;
 
 use super::{RaftNode, Surroundings};
 
-/// A follower stops sending once a write has run for this many election timeouts and a quorum has gone on without it.
-/// The leader then treats it as down, and sends no more entries that would pile up in its queue.
+/// A follower stops sending Raft messages once a write to its disk has run for this many election timeouts and a quorum
+/// has committed entries without it. The leader then treats the follower as down, and sends no more entries that would
+/// pile up in the follower's queue.
 const STALL_ELECTIONS: usize = 5;
 
 /// The `Ready`s and confirmations that wait for an fsync.
@@ -43,15 +45,15 @@ impl RaftNode {
             && entries.iter().all(|entry| entry.entry_type == EntryType::EntryNormal)
     }
 
-    /// Takes the confirmations out of these messages, and defers them until their entries are fsynced. They keep their
-    /// order, because a leader reads confirmations out of order as a sign of lost entries.
+    /// Takes the successful `MsgAppendResponse`s out of `messages`, and defers them until their entries are fsynced.
+    /// They keep their order, because a leader takes responses that are out of order as a sign of lost entries.
     pub(super) fn defer_confirmations(&mut self, messages: &mut Vec<Message>) {
         self.unsynced.confirmations.extend(messages.extract_if(.., |message| is_confirmation(message)));
         // While a disk hangs, each heartbeat brings the same confirmation again.
         self.unsynced.confirmations.dedup();
     }
 
-    /// Records a `Ready` whose entries are queued or fsynced.
+    /// Records that the `Ready` with the number `ready` is durable once all entries that are queued by now are fsynced.
     pub(super) fn await_sync(&mut self, ready: u64) {
         self.unsynced.readies.insert(self.store.last_queued(), ready);
     }

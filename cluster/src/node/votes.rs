@@ -13,10 +13,12 @@ use raft::prelude::Message;
 
 use super::RaftNode;
 
-/// The most campaigns in a row that a candidate gives up for a voter with a longer log, which may be unable to win.
-/// There is no limit if that voter has committed an entry that the candidate lacks: no healthy cluster would elect it.
+/// The most campaigns in a row that a candidate gives up in favour of a voter with a longer log. The limit exists
+/// because that voter may be unable to win. The limit does not apply if that voter has committed an entry that the
+/// candidate lacks: no healthy cluster would elect such a candidate.
 const YIELDS_MAX: usize = 3;
-/// For this many election timeouts without a leader, a reluctant member lets the other voters campaign first.
+/// For this many election timeouts without a leader, a *reluctant* member (one that has `--avoid-leadership` or is
+/// stopping) lets the other voters campaign first.
 const RELUCTANT_ELECTIONS: usize = 2;
 
 /// One voter's answer to a pre-vote.
@@ -29,7 +31,7 @@ pub(super) struct PreVoteAnswer {
 #[derive(Default)]
 pub(super) struct PreVotes {
     answers: BTreeMap<u64, PreVoteAnswer>,
-    /// The tick at which the silent voters count as down.
+    /// The tick at which the candidate stops waiting for the voters that have not answered.
     deadline: usize,
     /// The last tick at which this member knew a leader.
     led_at: Option<usize>,
@@ -63,9 +65,11 @@ impl RaftNode {
         self.pre_votes.led_at.is_some_and(|at| self.ticks - at <= self.settings.election_ticks)
     }
 
-    /// True while a reluctant member asks for no votes. The wait ends early if it has had to refuse a candidate.
+    /// True while this member, which avoids the leadership, holds back its pre-vote requests so that another voter can
+    /// win. The wait ends early if this member has had to refuse a candidate with a worse log.
     ///
-    /// A longer election timeout would not work, because a member also withholds its vote until its timeout has passed.
+    /// Giving this member a longer election timeout instead would not work, because a member also withholds its vote
+    /// until its timeout has passed.
     pub(super) fn lets_others_campaign(&self) -> bool {
         let is_recent = |tick: usize| self.ticks - tick <= RELUCTANT_ELECTIONS * self.settings.election_ticks;
 

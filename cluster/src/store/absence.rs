@@ -8,10 +8,12 @@ impl RaftStore {
         self.index().absence_bytes = bytes;
     }
 
-    /// The last entry that may be trimmed, given the last entry that each other member has confirmed.
+    /// Returns the highest index up to which the log may be trimmed without cutting off a lagging member. `confirmed`
+    /// has each member's matched index. At most `absence_bytes` of the log are kept for such members.
     pub(crate) fn limit_for_absent(&self, confirmed: impl Iterator<Item = u64>) -> u64 {
         let index = self.index();
-        // Skip members that already need a snapshot. Keep a zero: it means that a new leader has not heard the member.
+        // Ignore the members that already need a snapshot. A matched index of 0 still counts, because it only means
+        // that a new leader has not heard from that member yet.
         let slowest = confirmed.filter(|last| *last == 0 || *last >= index.point.index).min();
         let newest = index.slots.back().map_or(0, |slot| slot.upto);
         let too_old = index.slots.partition_point(|slot| newest - slot.upto >= index.absence_bytes);

@@ -1,8 +1,8 @@
 //! Rewrites the log from memory after another program has truncated or overwritten one of its files.
 //!
-//! Until then, the files refuse records as on a full volume, so the member confirms nothing. The new log is one frame
-//! with all that a start needs: the cached entries, the point before them, and the hard state. If the cache does not
-//! reach back to the database file, the member waits for the flush that its keyspace has begun.
+//! Until the rewrite, the WAL refuses writes as on a full volume, so the member acknowledges no entries. The new log is
+//! one frame with all that a start needs: the cached entries, the trim point before them, and the hard state. If the
+//! cache does not reach back to the last flushed entry, the member waits for the flush that its keyspace has begun.
 
 use storage::Error;
 
@@ -34,7 +34,8 @@ impl RaftStore {
         self.records.try_lock().is_some_and(|records| records.log.is_suspect())
     }
 
-    /// Rewrites the log if one of its files was cut. No write may be in progress. The caller then trims the old files.
+    /// Rewrites the log from memory if a WAL file has lost frames and all needed entries are cached. No write may be in
+    /// progress. The caller must then trim the old files.
     pub(super) fn rewrite_if_cut(&self) -> Result<(), Error> {
         if !self.records().log.is_cut() {
             return Ok(());
@@ -46,7 +47,8 @@ impl RaftStore {
             return Ok(());
         }
         match self.write(frame, self.hard(), Reserve::Used) {
-            // The space for the frame was reserved, so the new file was cut too.
+            // The space for the frame was reserved, so `NoSpace` means that the new file was damaged too. A later call
+            // tries again.
             Err(Error::NoSpace) if self.records().log.is_cut() => Ok(()),
             // The new log must not accept other frames without this first one, so the error is fatal.
             Err(Error::NoSpace) => Err(Error::other_io("beginning a new WAL", "the system refuses the write")),

@@ -29,13 +29,15 @@ use crate::encoding::encode;
 use crate::records::{HardRecord, LOCATION, LogEntry, LogPoint, RaftRecord, RecordLog, Reserve, WrittenFrame};
 use crate::table::MemberTable;
 
-/// The newest entries stay in memory up to this weight. Tests read from the disk all the time.
+/// The newest entries stay in memory up to this weight (see `ENTRY_BYTES`). The limit is tiny in tests, so that they
+/// exercise the reads from the disk.
 const CACHED_BYTES: u64 = if cfg!(test) { 3 * ENTRY_BYTES } else { 16 << 20 };
 /// An entry's *weight* is its content plus this many bytes, because it may occupy a physical sector by itself.
 const ENTRY_BYTES: u64 = 4096;
 /// The most weight of entries in one frame. A single heavier entry gets a frame of its own.
 const FRAME_BYTES: u64 = if cfg!(test) { 3 * ENTRY_BYTES } else { 3 << 20 };
-/// A cluster's first term. A single node reports this term to its clients, and a term must never decrease.
+/// A cluster's first Raft term. A single node (a server without Raft) reports this term to its clients, and the term
+/// that they see must not decrease when that node becomes a cluster.
 const FIRST_TERM: u64 = 2;
 
 /// The log of one member; clones share it. Every method that reads or writes may fail with `Io` or `Corrupt`.
@@ -54,32 +56,34 @@ impl std::panic::RefUnwindSafe for RaftStore {}
 #[derive(Debug, Default)]
 struct LogIndex {
     point: LogPoint,
-    /// The position of the frame that contains the point.
+    /// The WAL position of the frame that contains the record of `point`, the index up to which the log is trimmed.
     point_frame: Position,
     hard: HardRecord,
     /// The commit index on the disk. The one in `hard` may be higher.
     stored_commit: u64,
-    /// The ends of the terms up to the point, as far as this process has seen them.
+    /// The last index of each term in the trimmed part of the log, as far as this process has seen that part.
     trimmed_terms: TermEnds,
     slots: VecDeque<EntrySlot>,
     queue: Queue,
-    /// All whole files before this frame have been freed.
+    /// Every WAL file that ends before this WAL position has been freed.
     freed_before: Position,
     /// The tables of members among the entries, by index.
     tables: BTreeMap<u64, MemberTable>,
     cached: VecDeque<LogEntry>,
     cached_bytes: u64,
     read_ahead: ReadAhead,
-    /// The last position in the database file.
+    /// The index of the last entry that has been flushed to the database file.
     flushed: u64,
     disk_bytes: u64,
     /// The most weight of entries that a leader keeps for members that lack them.
     absence_bytes: u64,
     /// The entries below this position are to be erased from the disk.
     erased_below: Position,
-    /// The first frame in a file that has never contained the entries to be erased. No tail is kept before it.
+    /// The WAL position from which on the files have never contained an entry below `erased_below`. Earlier frames are
+    /// trimmed even if they belong to the log's tail.
     first_clean_frame: Position,
-    /// The error of a failed read for raft. It stops the member, because raft would retry for ever.
+    /// The error of a failed read of entries that raft asked for. It stops the member, because raft would retry for
+    /// ever.
     failure: Option<Error>,
     is_out_of_space: bool,
     /// True if the database file was marked as wrong when the store was opened, and no snapshot has arrived since.
@@ -94,7 +98,7 @@ struct EntrySlot {
     frame_position: Position,
     /// Where the entry's content lies in the files; `None` for an entry that an earlier process wrote.
     content: Option<FramePlace>,
-    /// The weight of all entries up to this one.
+    /// The running total of `weight`, up to and including this entry.
     upto: u64,
 }
 
@@ -116,7 +120,7 @@ impl LogIndex {
     ) -> Result<(), Error> {
         match record {
             RaftRecord::Hard(hard) => {
-                // The commit may have risen during the fsync.
+                // Keep the higher commit index: the one in memory may have risen during the fsync of this record.
                 self.hard = HardRecord { commit: hard.commit.max(self.hard.commit), ..hard };
                 self.stored_commit = hard.commit;
             }
@@ -142,7 +146,9 @@ impl LogIndex {
                     self.forget_from(0);
                     self.hard.commit = 0;
                 }
-                // A start replays old points whose entries were in deleted files. The list of terms must have no gap.
+                // Reset `trimmed_terms` if the log is replaced, or if the entries after the previous trim point are
+                // missing, because that list must have no gap. They are missing when a start replays a point whose
+                // entries were in deleted files.
                 if self.slots.front().map_or(point.index, |first| first.index - 1) != self.point.index || !keeps_rest {
                     self.trimmed_terms = TermEnds::default();
                 }
@@ -202,7 +208,7 @@ impl LogIndex {
         }
     }
 
-    /// The first frame that a start must read.
+    /// Returns the WAL position of the first frame that `open` needs. The files before it may be freed.
     fn first_needed_frame(&self) -> Position {
         self.slots.front().map_or(self.point_frame, |first| first.frame_position.min(self.point_frame))
     }
@@ -240,12 +246,14 @@ impl RaftStore {
 
     /// Bootstraps a cluster: its log begins after `index`, the last frame that its members already have.
     pub fn found(&self, Position(index): Position, table: MemberTable) -> Result<(), Error> {
-        // `starts` must not be below a single node's generation. Each rise of that wrote a frame, so `index` is safe.
+        // `starts` must not be below the generation that this directory had as a single node. Each increment of that
+        // generation wrote a frame, so `index` is high enough.
         let hard = HardRecord { term: FIRST_TERM, vote: 0, commit: index, starts: index };
         self.write_when_space(vec![RaftRecord::Point(LogPoint { index, term: index.min(1), table }, false)], hard)
     }
 
-    /// Raises the term of a member that has never run, for a cluster whose clients know the terms of another log.
+    /// Raises the stored term to at least `term`, on a member that has never run. It is for a cluster whose clients
+    /// have already seen the terms of another log, and must not see the term decrease.
     pub fn raise_first_term(&self, term: u64) -> Result<(), Error> {
         let hard = self.hard();
         self.write_when_space(Vec::new(), HardRecord { term: hard.term.max(term), ..hard })
@@ -256,15 +264,17 @@ impl RaftStore {
         self.records().log.id()
     }
 
-    /// The last entry known to be committed, from the commit index or from a database file at `flushed`.
+    /// Returns the last entry that is known to be committed: the one at the commit index, or at the database file's
+    /// position `flushed` if that is higher. The result is limited to the range of the log.
     pub(crate) fn last_committed(&self, flushed: Position) -> LogPoint {
         let log = self.index();
         log.point_at(flushed.0.max(log.hard.commit).clamp(log.point.index, log.last())).expect("the log has no gap")
     }
 
-    /// True if a snapshot at `point` is usable, which it is unless it is behind this log's commit index. Without a
-    /// usable database file at `flushed`, an older snapshot is usable too if the log continues it. This log may be the
-    /// only one that knows of a commit.
+    /// True if this member may install a snapshot that ends at `point`. A snapshot behind this log's commit index is
+    /// refused, because this log may be the only one that knows of that commit. There is one exception: the member has
+    /// no database file that the log continues, and the log contains `point`. `flushed` is the position of the database
+    /// file, if there is one.
     pub(crate) fn gains_from(&self, point: &LogPoint, flushed: Option<Position>) -> bool {
         let has_state = flushed.is_some_and(|flushed| flushed >= self.trimmed());
         let own = self.last_committed(Position(0));
@@ -296,8 +306,8 @@ impl RaftStore {
         Ok(())
     }
 
-    /// Makes this member the only one, and returns the last position. Every entry here counts as committed: its write
-    /// may have been acknowledged.
+    /// Appends and commits a table of members that has only the member `id`. Returns the position of the entry before
+    /// that table. All entries of the log become committed, because their writes may have been acknowledged.
     pub fn force_alone(&self, id: MemberId) -> Result<Position, Error> {
         self.force_alone_at(id, &[])
     }
@@ -314,7 +324,8 @@ impl RaftStore {
         Ok(Position(index - 1))
     }
 
-    /// Records a start. The database file at `flushed` proves that the log is committed up to there.
+    /// Counts a start of this member in the hard state. Also raises the commit index to `flushed`, the position of the
+    /// database file, because only committed entries are flushed.
     pub fn start_at(&self, flushed: Position) -> Result<(), Error> {
         let hard = self.hard();
         if self.awaits_state() {
@@ -355,7 +366,7 @@ impl RaftStore {
         self.index().table_at(u64::MAX).clone()
     }
 
-    /// The point at a committed position; `None` if the log is trimmed beyond it.
+    /// Returns the term and the members at the committed position `at`; `None` if the log is trimmed beyond `at`.
     pub fn point_at(&self, Position(at): Position) -> Option<LogPoint> {
         self.index().point_at(at)
     }
@@ -419,7 +430,8 @@ impl RaftStore {
         self.write_or_shed(frame, hard)
     }
 
-    /// Like `Wal::erase`, for the entries below a position. `drop_erased` and `trim` then remove them.
+    /// Begins to remove every WAL file that has ever contained an entry below `below`, like `Wal::erase`. `drop_erased`
+    /// and `trim` then delete the files. Returns true once no such file is left.
     pub(crate) fn erase(&self, below: Position) -> Result<bool, Error> {
         let mut records = self.records();
         if self.index().erased_below < below {
@@ -441,8 +453,9 @@ impl RaftStore {
         index.forget_before(first_clean_frame, upto);
     }
 
-    /// Queues a trim of the long segments that a past load has left, unless they contain entries above `upto`. So an
-    /// idle member keeps no file that is mostly empty. It never waits: if the writer is busy, a later call does it.
+    /// Queues a trim of the long WAL segments that a past write load has left, unless they contain entries above
+    /// `upto`. So an idle member keeps no file that is mostly empty. Returns at once if the writer thread holds the
+    /// files; a later call then queues the trim.
     pub(crate) fn shorten_at_rest(&self, upto: u64) {
         let Some(records) = self.records.try_lock() else { return };
         let awaits_write = records.log.awaits_shortening();
@@ -472,7 +485,8 @@ impl RaftStore {
         let (Some(first), Some(last)) = (index.slots.front(), index.slots.back()) else { return };
         let goes = |slot: &EntrySlot| slot.index <= upto.min(index.flushed) && slot.upto + tail_bytes < last.upto;
         let gone = index.slot(index.point.index + index.slots.partition_point(goes) as u64);
-        // A trim writes a point, which may cost an fsync. So trim only if that drops an eighth of the tail or more.
+        // A trim writes a `Point` record, which may cost an fsync. So trim only if that drops an eighth of `tail_bytes`
+        // or more.
         let gone = gone.filter(|gone| gone.upto - first.upto >= tail_bytes / 8);
         index.queue.point = index.queue.point.max(gone.map(|gone| gone.index));
     }
@@ -583,7 +597,8 @@ impl raft::Storage for RaftStore {
         Ok(self.last_queued())
     }
 
-    /// Returns only the snapshot's index and term, as a notice. The follower fetches the data itself.
+    /// Returns a snapshot with only an index and a term, which tells a follower that it is too far behind. The follower
+    /// fetches the data itself.
     fn snapshot(&self, _: u64, _: u64) -> raft::Result<Snapshot> {
         let mut snapshot = Snapshot::default();
         let point = &self.index().point;

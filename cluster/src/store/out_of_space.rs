@@ -18,7 +18,8 @@ impl RaftStore {
         self.index().is_out_of_space
     }
 
-    /// Writes, and drops the log's tail if the write needs its space. After `NoSpace`, `is_out_of_space` is true.
+    /// Writes `frame` and `hard`. If the volume is full, frees the WAL files whose entries are all flushed, and tries
+    /// once more. If that also fails with `NoSpace`, `is_out_of_space` becomes true.
     pub(super) fn write_or_shed(&self, frame: Vec<RaftRecord>, hard: HardRecord) -> Result<(), Error> {
         let mut written = self.write(frame.clone(), hard, Reserve::Kept);
         if written == Err(Error::NoSpace) {
@@ -29,7 +30,7 @@ impl RaftStore {
         written
     }
 
-    /// Writes, and waits for space as long as it takes. For a member that does not run yet.
+    /// Writes `frame` and `hard`, and blocks for as long as the volume is full. Use it only before the member runs.
     pub(super) fn write_when_space(&self, frame: Vec<RaftRecord>, hard: HardRecord) -> Result<(), Error> {
         let mut warned = false;
         loop {
@@ -44,7 +45,8 @@ impl RaftStore {
         }
     }
 
-    /// True if the failed write would fit now. The commit index is then persisted, so raft can restart from the files.
+    /// Checks whether the write that failed with `NoSpace` would fit now, without repeating that write. If it would,
+    /// persists the commit index, so that raft can restart from the files, and returns true.
     pub(crate) fn try_refused_write(&self) -> Result<bool, Error> {
         self.shed()?;
         let space = self.records().make_space_for_refused();
@@ -72,7 +74,7 @@ impl RaftStore {
             let last = index.flushed.min(index.hard.commit);
             (last, index.slot(last + 1).map(|slot| slot.frame_position))
         };
-        // The reserved space holds only one point, so write the point only if it frees a file.
+        // The WAL's reserved space holds only one `Point` record, so write the record only if the trim frees a file.
         let frees_a_file = self.records().has_file_before(needed);
         if let Some(point) = self.point_at(Position(last)).filter(|_| frees_a_file) {
             match self.write(vec![RaftRecord::Point(point, true)], self.hard(), Reserve::Used) {

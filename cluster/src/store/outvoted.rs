@@ -11,8 +11,8 @@ impl RaftStore {
         self.write(vec![RaftRecord::Outvoted(true)], self.hard(), Reserve::Used)
     }
 
-    /// True if the member has begun a resync, and has fetched no snapshot since. Meanwhile `trimmed` is beyond every
-    /// database file, and `committed` is zero.
+    /// True if the member has begun a resync, and has fetched no snapshot since. Meanwhile `trimmed` returns
+    /// `u64::MAX`, so that the log continues no database file, and `committed` returns zero.
     pub fn awaits_state(&self) -> bool {
         self.index().awaits_state
     }
@@ -26,7 +26,8 @@ impl RaftStore {
         Ok(())
     }
 
-    /// Ignores the mark in this process, so that the entries are readable again. It writes nothing.
+    /// Makes this process ignore the mark of `mark_outvoted`, so that the log's entries are readable again. The mark on
+    /// the disk is not changed.
     pub(crate) fn overlook_outvoting(&self) {
         self.index().awaits_state = false;
     }

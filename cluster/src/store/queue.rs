@@ -17,9 +17,10 @@ use crate::records::{LogEntry, RaftRecord, Reserve, WrittenFrame};
 /// The work that waits for the writer thread.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// The entries after the last fsynced one. None is a table. Raft's limits on entries in flight bound their number.
+    /// The entries after the last fsynced one. No table of members is among them. Raft's limits on entries in flight
+    /// bound their number.
     entries: VecDeque<LogEntry>,
-    /// The last entry that is to be trimmed.
+    /// The index up to which the next write trims the log.
     pub(super) point: Option<u64>,
     pub(super) stores_commit: bool,
     /// True if the next order frees a file. Only one is freed per tick, as each costs an fsync of the directory.
@@ -43,7 +44,8 @@ pub(super) enum Write {
 pub(super) struct Order {
     /// Empty if only a file is to be freed.
     frame: Vec<RaftRecord>,
-    /// The oldest file is freed if it ends before this frame.
+    /// The WAL position of the first frame that is still needed. The oldest WAL file is freed if it ends before that
+    /// frame. `None` frees no file.
     needed: Option<Position>,
 }
 
@@ -63,7 +65,8 @@ impl LogIndex {
         self.last() + self.queue.entries.len() as u64
     }
 
-    /// The records of the next order.
+    /// Builds the records of the next write: queued entries up to `FRAME_BYTES`, a queued trim, and the hard state.
+    /// Returns no records if there is nothing to write.
     fn next_frame(&mut self) -> Vec<RaftRecord> {
         let mut frame = Vec::new();
         let mut bytes = 0;
@@ -86,7 +89,7 @@ impl LogIndex {
 }
 
 impl RaftStore {
-    /// Lets raft read entries before they are fsynced.
+    /// Queues `entries` for the writer thread. Raft can read them at once, before they are fsynced.
     pub(crate) fn queue(&self, entries: impl IntoIterator<Item = LogEntry>) {
         let mut index = self.index();
         for entry in entries {
@@ -157,7 +160,8 @@ impl RaftStore {
         Ok(Outcome { written, has_more_to_free, disk_bytes: records.log.size_bytes() })
     }
 
-    /// Applies the order's result to the index, if it is ready. It never waits: a busy writer reports again.
+    /// Applies the result of the ordered write to the index, if the write has finished. Does not wait for a running
+    /// write, because the writer thread sends `NodeInput::Written` again when it is done.
     pub(crate) fn learn_written(&self) -> Result<(), Error> {
         self.write.try_lock().map_or(Ok(()), |mut write| self.learn(&mut write))
     }
@@ -210,7 +214,8 @@ impl RaftStore {
         if queue.entries.is_empty() { Ok(()) } else { self.append_frames(queue.entries, self.hard()) }
     }
 
-    /// Drops the entries that an earlier node has left in the queue. That node has confirmed none of them.
+    /// Drops the entries that a previous `RaftNode` on this store has left in the queue. That is safe because they were
+    /// not fsynced, and so were never acknowledged.
     pub(crate) fn drop_queued(&self) -> Result<(), Error> {
         self.finish_order()?;
         self.index().queue = Queue::default();

@@ -36,7 +36,7 @@ impl LogIndex {
         let mut entries = Vec::new();
         let mut bytes = 0;
         for index in low..high {
-            // Another leader may have replaced an entry since it was read.
+            // Compare the term, because another leader may have replaced the entry since it was read.
             let read = self.read_ahead.ready.remove(&index).filter(|entry| self.term(index) == Some(entry.term));
             let Some(entry) = read else { break };
 
@@ -62,7 +62,7 @@ impl RaftStore {
         index.slot(at).is_some() && index.cached(at).is_none()
     }
 
-    /// True while an order that begins with this entry waits for the disk.
+    /// True while a background read that starts at index `at` is pending or running.
     pub(crate) fn is_ordered(&self, at: u64) -> bool {
         let read_ahead = &self.index().read_ahead;
         read_ahead.orders.contains(&at) || read_ahead.in_progress.contains(&at)
@@ -94,7 +94,7 @@ impl OldEntryReader {
         OldEntryReader { store, cursors: Vec::new() }
     }
 
-    /// Closes its files, which the log may have deleted.
+    /// Closes the reader's open WAL files, because the log may have deleted them.
     pub(crate) fn rest(&mut self) {
         self.cursors.clear();
     }
@@ -136,7 +136,8 @@ impl OldEntryReader {
         Ok(batch)
     }
 
-    /// The entries of a frame from `first` on that still belong to the log. It returns at least one, or an error.
+    /// Reads the frame at `frame_position`, and returns its entries from index `first` on that still belong to the log.
+    /// Returns at least one entry, or an error.
     fn entries_at(&mut self, frame_position: Position, first: u64) -> Result<Vec<LogEntry>, Error> {
         let missing = || Error::corrupt(LOCATION, format!("entry {first} is missing"));
         let mut cursor = match self.cursors.iter().rposition(|cursor| cursor.reaches(frame_position)) {

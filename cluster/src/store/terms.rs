@@ -23,7 +23,7 @@ pub struct TermEnds {
 }
 
 impl TermEnds {
-    /// Lists the terms of a log up to its commit index.
+    /// Builds the list from the log in `store`, up to its commit index.
     pub fn of(store: &RaftStore) -> TermEnds {
         let log = store.index();
         let mut ends = log.trimmed_terms.clone();
@@ -44,7 +44,8 @@ impl TermEnds {
         }
     }
 
-    /// True if this log has gone on without the entry `own`. False also if that entry is older than the list.
+    /// True if the log that this list describes has reached a later term, and lacks the entry `own` of the local log.
+    /// Returns false if `own` is older than the terms in the list, because the list cannot tell then.
     pub(crate) fn exclude(&self, own: &LogPoint) -> bool {
         let Some((_, later_end)) = self.ends.range(own.term + 1..).next() else { return false };
         let earlier = self.ends.range(..=own.term).next_back();
