@@ -15,7 +15,8 @@ use super::merge::Sides;
 use crate::history::bookkeeping::{MANAGERS, UNDO_MANAGER};
 use crate::history::facts::{items, text};
 
-/// Reverses an edit's effect on the living `managedFields`: removes the fields that it added, and restores the others.
+/// Builds the `managedFields` with an edit reversed. Each manager loses the fields that the edit gave it, and regains
+/// those that the edit took from it. Returns `None` if no manager owns a field afterwards.
 pub(super) fn reversed(sides: Sides<'_>) -> Option<Value> {
     let [before, after, living] = sides.map(|list| {
         let identity = |entry| ["/operation", "/manager", "/subresource", "/apiVersion"].map(|path| text(entry, path));
@@ -60,7 +61,8 @@ fn field_paths(set: &Value) -> BTreeSet<Vec<&str>> {
     paths
 }
 
-/// Adds the undo's entry to a value's `managedFields`, unless neither it nor the replaced value has any.
+/// Adds the undo's entry to the `managedFields` of `value`. Returns `value` unchanged if neither it nor `replaced` has
+/// `managedFields`, or if it cannot be decoded exactly.
 pub(super) fn signed(value: Bytes, replaced: Option<&Bytes>) -> Bytes {
     let replaced = ReadableValue::of(replaced.map_or(&[], |replaced| replaced));
     with_entry(&value, &replaced).map_or(value, Bytes::from)

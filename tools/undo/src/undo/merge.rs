@@ -1,11 +1,11 @@
 //! Applies the reverse of an edit to a later version of its object: a three-way merge.
 //!
-//! A field that the edit left alone keeps its living value. A field that still has the edit's value gets the earlier one.
-//! A field with a third value is a conflict. Say an edit set the image, and an autoscaler then set the replicas: the
-//! image goes back, and the replicas stay. They also stay if the edit had set them too.
+//! A field that the edit left alone keeps its living value. A field that still has the edit's value gets the earlier
+//! one. A field with a third value is a conflict. Say an edit set the image, and an autoscaler then set the replicas:
+//! the image goes back, and the replicas stay. They also stay if the edit had set them too.
 //!
-//! - List items are matched by a key such as `name`. A list without one, such as `args` or a Role's `rules`, is one field.
-//!   So is a list that the edit reordered, and a structure that the edit added or removed, such as a probe.
+//! - List items are matched by a key such as `name`. A list without one, such as `args` or a Role's `rules`, is one
+//!   field. So is a list that the edit reordered, and a structure that the edit added or removed, such as a probe.
 //! - If the edit replaced an item, such as a host, and a later write replaced it again, that is a conflict. With
 //!   `--force`, the list gets both the original item and the latest one.
 
@@ -34,7 +34,8 @@ const LAST_APPLIED: &str = "metadata.annotations.kubectl.kubernetes.io/last-appl
 /// removed, such as a probe, is one field.
 const MAPS: [&str; 7] = ["annotations", "binaryData", "data", "labels", "limits", "nodeSelector", "requests"];
 
-/// The fields that may identify the items of a list, best first. The second of each pair is optional.
+/// The pairs of fields that may identify the items of a list, tried in this order. Every item must have the first field
+/// of the pair. The second field is part of an item's identity only if the item has it.
 const ITEM_KEYS: [[&str; 2]; 7] = [
     ["uid", ""],
     ["mountPath", ""],
@@ -48,7 +49,7 @@ const ITEM_KEYS: [[&str; 2]; 7] = [
 /// One part of an object before the edit, after it, and now.
 pub(super) type Sides<'a> = [Option<&'a Value>; 3];
 
-/// Who has last set the replicas since an edit.
+/// Who made the latest change to `spec.replicas` after the edit that is being reversed.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Scaler {
     User,
@@ -70,7 +71,8 @@ pub(super) struct ReversedEdit {
     pub(super) conflicts: Vec<FieldChange>,
 }
 
-/// Merges the three versions. Returns `None` unless all are readable objects of one type and API version.
+/// Reverses the edit from `before` to `after` in `living`, by a three-way merge. If `scaler` is an autoscaler, the
+/// replicas stay as in `living`. Returns `None` unless all three are readable objects of one kind and API version.
 pub(super) fn reverse_edit(before: &[u8], after: &[u8], living: &[u8], scaler: Option<Scaler>) -> Option<ReversedEdit> {
     let trees = [exact_tree(before)?, exact_tree(after)?, exact_tree(living)?].map(as_served);
     for name in ["apiVersion", "kind"] {
@@ -86,7 +88,8 @@ pub(super) fn reverse_edit(before: &[u8], after: &[u8], living: &[u8], scaler: O
     Some(ReversedEdit { value: encoded_like(&tree, living)?, conflicts: merge.conflicts })
 }
 
-/// Gives a Job without labels its template's, as an apiserver does. Otherwise its first update would seem to add them.
+/// Copies the pod template's labels to a Job that has none, as an apiserver does when it serves the Job. Otherwise the
+/// Job's first update would seem to add those labels.
 fn as_served(mut object: Value) -> Value {
     if text(&object, "/apiVersion") == "batch/v1"
         && let Some(labels) = object.pointer("/spec/template/metadata/labels").cloned()
@@ -205,14 +208,15 @@ fn is_map(path: &str) -> bool {
     path.rsplit('.').next().is_some_and(|name| MAPS.contains(&name))
 }
 
-/// Merges the last-applied manifest like the object, because the next `kubectl apply` removes fields by it.
+/// Merges the manifest in kubectl's `last-applied-configuration` annotation in the same way as the object. The next
+/// `kubectl apply` uses that manifest to decide which fields to remove.
 fn last_applied(sides: Sides<'_>) -> Option<Value> {
     let [before, after, living] = sides.map(|side| exact_tree(side?.as_str()?.as_bytes()));
     let manifest = TreeMerge::default().value("", [Some(&before?), Some(&after?), Some(&living?)])?;
     Some(String::from_utf8(encoded_like(&manifest, b"{}")?).ok()?.into())
 }
 
-/// A list in which each item has a unique label.
+/// A list whose items are indexed by a unique label: the values of their `ITEM_KEYS` fields, or a finalizer's name.
 #[derive(Default)]
 struct KeyedList<'a> {
     labels: Vec<String>,

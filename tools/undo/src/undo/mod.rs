@@ -1,7 +1,8 @@
 //! Plans, writes and checks an undo. Functions with a client only read; functions without one decide.
 //!
 //! 1. `scope.rs` is the request: the changes that `chosen.rs` has selected, or a moment.
-//! 2. `dependents.rs` adds what belongs to each `deletion.rs`, and `strays.rs` names what only may.
+//! 2. `dependents.rs` adds the objects that were removed as part of each deletion (see `deletion.rs`). `strays.rs`
+//!    reports the changes that may belong to the undo, but cannot be proven to.
 //! 3. `reversal.rs` finds what each key would be without those changes, and `findings.rs` what it was at the moment.
 //!    `merge.rs` reverses the edit of an object field by field.
 //! 4. `verdict.rs` decides about one key: write it, or leave it out. `plan.rs` makes each write a `KeyAction`.

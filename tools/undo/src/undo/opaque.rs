@@ -30,7 +30,8 @@ impl<T> OpaqueOwners<T> {
     }
 }
 
-/// True if an `ownerReference` with the name of the opaque object `key` also matches its kind and namespace.
+/// True if the owner reference `link` of `dependent` matches the kind and namespace of the opaque object at `key`. The
+/// caller must have compared the names.
 pub(super) fn is_owner(registry: &KubeRegistry, key: &[u8], dependent: &[u8], link: &OwnerLink) -> bool {
     registry.parse(key).zip(registry.parse(dependent)).is_some_and(|(owner, dependent)| {
         owner.has_type(&link.kind.to_lowercase())
@@ -50,7 +51,8 @@ pub(super) fn identify_owners(registry: &KubeRegistry, actions: &mut [KeyAction]
     }
 }
 
-/// The opaque namespaces of restored objects that exist and were written since the undo's moment, each with that time.
+/// Finds the opaque namespaces of restored objects that still exist and were updated after `scope.to`, not by an undo.
+/// That update may have set `deletionTimestamp`. Returns each namespace's key and the update's time in milliseconds.
 pub(super) async fn rewritten_namespaces(
     client: &ApiClient,
     scope: &UndoScope,
@@ -75,7 +77,8 @@ pub(super) async fn rewritten_namespaces(
     Ok(rewritten)
 }
 
-/// True if an opaque namespace was written around the deletion of its objects, and the plan does not write it.
+/// True if the opaque `namespace` may be terminating, and the plan does not write it. It may be terminating if the plan
+/// restores one of its objects that was deleted at most `LEAD_MS` after `written_ms`, the namespace's last write.
 pub(super) fn may_be_terminating(scope: &UndoScope, plan: &UndoPlan, namespace: &Bytes, written_ms: u64) -> bool {
     let was_deleted_then = |action: &KeyAction| {
         action.revives.is_some()
@@ -85,7 +88,8 @@ pub(super) fn may_be_terminating(scope: &UndoScope, plan: &UndoPlan, namespace: 
     plan.actions.iter().any(was_deleted_then) && plan.actions.iter().all(|action| action.key != namespace)
 }
 
-/// The objects that seem to be recreated, but that an earlier undo has restored.
+/// Finds the keys that are left out because another object seems to have replaced them, although an earlier undo
+/// created or last wrote that object. Returns none unless the undo goes back to a moment.
 pub(super) async fn restored(
     client: &ApiClient,
     scope: &UndoScope,
@@ -103,7 +107,8 @@ pub(super) async fn restored(
     Ok(restored)
 }
 
-/// True if an undo wrote the value that a key has at a revision. It looks past the undo's unmarked second write.
+/// True if an undo wrote the value that `key` has at `revision`. Skips writes that repeat the previous value, because
+/// the repeated put of `own_revisions.rs` is not marked as an undo's.
 async fn is_by_undo(client: &ApiClient, key: &Bytes, revision: i64) -> Result<bool, ClientError> {
     let mut versions = client.back_from(key.clone(), revision);
     while let Some(change) = versions.next().await? {

@@ -1,7 +1,7 @@
 //! Writes restored objects once more, each in a revision of its own, so that no controller misses one.
 //!
-//! An apiserver writes one object per revision, and its clients rely on that. It ends a watch that falls behind, and the
-//! client resumes after the last revision that it has seen. If 50 ReplicaSets share that revision, the client never
+//! An apiserver writes one object per revision, and its clients rely on that. It ends a watch that falls behind, and
+//! the client resumes after the last revision that it has seen. If 50 ReplicaSets share that revision, the client never
 //! learns of the rest, and they get no pods.
 
 use std::collections::HashMap;
@@ -15,8 +15,9 @@ use crate::client::READS_AT_ONCE;
 use crate::{ApiClient, ClientError, KeySelection, KubeRegistry};
 
 impl UndoPlan {
-    /// Adds the advice to restart kube-controller-manager to the error of an undo that has not finished its rewrites. A
-    /// second undo would not make them.
+    /// Appends the advice to restart kube-controller-manager to `failure`, if objects of one type may share a revision.
+    /// It is for an undo that failed before `repeat_shared` finished. Running the undo again would not repeat those
+    /// puts.
     pub fn with_restart_advice(&self, selection: &KeySelection, failure: String) -> String {
         let registry = &selection.registry;
         let objects =
@@ -28,7 +29,8 @@ impl UndoPlan {
     }
 }
 
-/// The actions that share their revision with another of their type. Actions in doubt all count as revision 0.
+/// Returns the actions that were written in the same revision as another action of the same resource type. Actions
+/// whose transaction has an unknown outcome all count as revision 0.
 fn sharing_a_revision<'a>(registry: &KubeRegistry, actions: impl Iterator<Item = &'a KeyAction>) -> Vec<&'a KeyAction> {
     let mut sharing = HashMap::<(i64, &str), Vec<&KeyAction>>::new();
     for action in actions {

@@ -45,7 +45,8 @@ pub(super) fn leave_orphans_out(
     let mut waiting: Vec<KeyAction> = plan.actions.extract_if(.., lacks_owner).collect();
     present.extend(owners_among(&plan.actions));
 
-    // An object waits for all its restored owners. One owner is enough only when no other object is ready.
+    // An object waits until all its owners exist or are planned before it. One such owner is enough only when no other
+    // object is ready.
     let mut one_is_enough = false;
     loop {
         let is_ready = |action: &mut KeyAction| {
@@ -56,7 +57,7 @@ pub(super) fn leave_orphans_out(
         if ready.is_empty() && one_is_enough {
             ready = take_mutual_owners(&mut waiting);
             if ready.is_empty() {
-                // A named object returns without its owners, and its own dependents can follow it.
+                // An object that the user has named is restored without its owners, so its dependents can follow.
                 let is_named = |action: &KeyAction| action.revives.is_some() && scope.selection.names(&action.key);
                 let Some(named) = waiting.iter().position(is_named) else { break };
                 let settled = plan.actions.len();
@@ -87,7 +88,7 @@ pub(super) fn leave_orphans_out(
     }
 }
 
-/// The key of each action, with each of its owners.
+/// Returns one pair of key and owner reference for each owner reference of each action.
 pub(super) fn links_of(actions: &[KeyAction]) -> Vec<(Bytes, OwnerLink)> {
     let mut links = Vec::new();
     for action in actions {
@@ -96,7 +97,8 @@ pub(super) fn links_of(actions: &[KeyAction]) -> Vec<(Bytes, OwnerLink)> {
     links
 }
 
-/// Removes and returns the objects that own each other, directly or through others. None can follow all its owners.
+/// Removes and returns the objects that own each other, directly or through others. In such a cycle, no order puts
+/// every object after all its owners.
 fn take_mutual_owners(waiting: &mut Vec<KeyAction>) -> Vec<KeyAction> {
     let mut candidates: Vec<&KeyAction> = waiting.iter().filter(|action| !action.deletes()).collect();
     // Drop the objects that own no candidate or that no candidate owns, until only the cycles are left.
@@ -122,7 +124,8 @@ fn take_mutual_owners(waiting: &mut Vec<KeyAction>) -> Vec<KeyAction> {
 /// owners. An object that the user names returns without owners. Any other is left out.
 fn settle_orphan(scope: &UndoScope, plan: &mut UndoPlan, mut orphan: KeyAction) {
     let is_revert = orphan.replaces_object() && orphan.revives.is_none();
-    // The plan holds the values of every object whose owners would change, so this one keeps its owners.
+    // The plan holds the values of every revert that changes the owner references. This action has no held values, so
+    // it leaves the owners as they are and needs no edit.
     if is_revert && orphan.values.is_none() {
         return plan.actions.push(orphan);
     }
@@ -152,7 +155,8 @@ fn settle_orphan(scope: &UndoScope, plan: &mut UndoPlan, mut orphan: KeyAction) 
     plan.left_out.push((orphan.key, why));
 }
 
-/// The actions' namespaces and definitions that were deleted or are terminating. One that never existed does not count.
+/// Returns the keys of the actions' namespaces and CustomResourceDefinitions that were deleted or are terminating. One
+/// that never existed does not count.
 pub(super) async fn gone_containers(
     client: &ApiClient,
     scope: &UndoScope,
@@ -169,12 +173,14 @@ pub(super) async fn gone_containers(
     Ok(gone)
 }
 
-/// The last change of a key outside the plan; `None` also if the user may not read it, which must not stop the undo.
+/// Reads the last change of `key` up to the revision `now`, for a key outside the plan. Returns `None` if there is no
+/// change, or if the user may not read the key: that must not stop the undo.
 pub(super) async fn last_change(client: &ApiClient, key: &Bytes, now: i64) -> Result<Option<pb::Change>, Status> {
     let Some(last) = if_permitted(client.back_from(key.clone(), now).next().await)? else { return Ok(None) };
     let Some(end) = client.backup_end else { return Ok(last) };
 
-    // The last change may lie after the end of a backup or snapshot and before the server's history, and be in neither.
+    // The history may have a gap between the end of the backup or snapshot and the start of the server's history. If
+    // the key's current value differs from the last known change, build the missing change from that value.
     let Some(living) = if_permitted(client.get(key.clone(), now).await)? else { return Ok(None) };
     if last.as_ref().and_then(|last| last.after.as_ref()) == living.as_ref() {
         return Ok(last);

@@ -88,7 +88,7 @@ impl UndoPlan {
         Ok(plan)
     }
 
-    /// Adds the keys that the selection has skipped, or may have missed.
+    /// Records the keys that `ChosenChanges` lists as left out or lost, unless another change of that key is chosen.
     fn add_unchosen(&mut self, scope: &UndoScope) {
         let ChosenChanges { keys, left_out, lost, .. } = &*scope.changes;
         let left_out = left_out.iter().map(|(key, why)| KeyFinding::LeftOut(key.clone(), why.clone()));
@@ -99,8 +99,9 @@ impl UndoPlan {
         }
     }
 
-    /// Orders the actions and completes their values. `leave_orphans_out` and `defer` must have run, because the sort
-    /// uses their order and stages. `mark` comes last, because it copies the finished values.
+    /// Sorts the actions into write order, and makes the final edits to their values. `leave_orphans_out` and
+    /// `late_rollouts::defer` must have run, because the sort uses the order and stages that they set.
+    /// `late_owners::mark` comes last, because it copies the finished values.
     async fn prepare_writes(&mut self, client: &ApiClient, scope: &UndoScope) -> Result<(), ClientError> {
         families::sort(&scope.selection.registry, &mut self.actions);
         for action in self.actions.iter_mut().filter(|action| action.values.is_some()) {
@@ -113,7 +114,7 @@ impl UndoPlan {
         self.actions.iter().map(|action| action.key.clone()).collect()
     }
 
-    /// Drops each action for which `objection` returns a reason, and its warnings.
+    /// Moves each action for which `objection` returns a reason to `left_out`, and drops the warnings about its key.
     pub(super) fn leave_out(&mut self, objection: impl Fn(&KeyAction) -> Option<LeftOutReason>) {
         let refused: Vec<_> =
             self.actions.iter().filter_map(|action| Some((action.key.clone(), objection(action)?))).collect();
@@ -133,10 +134,12 @@ impl UndoPlan {
         }
     }
 
-    /// Checks each restored object in the version that is written, which may be older than `scope.to`.
+    /// Checks each deleted object that the plan restores, in the version to be written, which may be older than
+    /// `scope.to`. Leaves out what Kubernetes maintains and deletions whose start is unknown. Warns of guessed starts,
+    /// and of Jobs and CronJobs that may run.
     pub(super) fn review_revived(&mut self, scope: &UndoScope) {
-        // A namespace or definition that was created again needs no write. But without the start of its deletion, the
-        // plan lacks its objects.
+        // A namespace or definition that was created again needs no write. But if the start of its deletion is unknown,
+        // the plan lacks the objects that were deleted with it, so report `UnknownStart` instead.
         for (key, why) in
             self.left_out.iter_mut().filter(|(key, why)| why.is_spared() && scope.selection.is_container(key))
         {
@@ -245,7 +248,7 @@ impl UndoPlan {
         let folder = scope.selection.registry.folder(&key);
         let replaced = after.as_ref().map(|kv| &kv.value);
         let value_bytes = value.iter().chain(replaced).map(Bytes::len).sum();
-        // Always hold these values, because the rule for orphans may edit their owners.
+        // Hold these values even if the plan has no room, because `settle_orphan` may edit their owner references.
         let may_be_edited = scope.selection.names(&key) || (kind == ActionKind::Revert && old.owners != new.owners);
         let values = (self.make_room(value_bytes) || may_be_edited).then(|| {
             Box::new(ActionValues { value: value.as_deref().map(detached), replaced: replaced.map(|it| detached(it)) })
@@ -301,7 +304,7 @@ impl KeyAction {
         fields
     }
 
-    /// True if the fields are those of a Secret.
+    /// True if the action writes or replaces a Secret, so that `fields` may contain secret data.
     pub fn is_secret(&self) -> bool {
         self.facts.is_secret || self.replaces_secret || is_secret(&self.key, None)
     }

@@ -17,7 +17,8 @@ const SUBJECTS_MAX: usize = 3;
 /// A value that is longer than this and not UTF-8 is shown as its length and hash.
 const LEGIBLE_BYTES_MAX: usize = 4096;
 
-/// The value to show: a short one that is not UTF-8 becomes text with escapes, as a key does.
+/// Returns the value to display for `stored`. A short value that is neither UTF-8 nor in a Kubernetes encoding becomes
+/// text with escapes, as a key does. Any other value is returned unchanged.
 pub fn legible(stored: &Bytes) -> Bytes {
     if stored.len() > LEGIBLE_BYTES_MAX || str::from_utf8(stored).is_ok() || has_kubernetes_magic(stored) {
         return stored.clone();
@@ -33,7 +34,7 @@ pub struct PlanCounts {
     deletes: usize,
     spares: usize,
     withholds: usize,
-    /// The RBAC bindings that return.
+    /// The number of deleted RoleBindings and ClusterRoleBindings that the plan restores.
     bindings: usize,
 }
 
@@ -67,7 +68,8 @@ impl UndoPlan {
         }
     }
 
-    /// Visits each action of an unwritten plan, the risky ones first, with the values that its line and fields need.
+    /// Visits each action of a plan that is not yet written, those with `is_risky` first. Loads the values that the
+    /// action's `line` and `fields` need.
     pub async fn each_step<E: From<ClientError>>(
         &self,
         client: &ApiClient,
@@ -89,7 +91,8 @@ impl KeyAction {
         self.overwrites() || self.returns_binding
     }
 
-    /// True if the preview needs the values: to show them, or so that an edit that fails does so before any write.
+    /// True if the preview must load the action's values. It either displays them, or tries the edit of the generation,
+    /// so that a failure comes before any write.
     pub(super) fn shows_values(&self) -> bool {
         (self.guard != 0 && !self.deletes()) || self.returns_binding || generations::needs_edit(self)
     }

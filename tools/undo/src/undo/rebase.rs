@@ -18,7 +18,7 @@ use crate::{ApiClient, ChangeStory, ClientError, UndoPlan, pb};
 const API_SERVICES: &str = "/apiregistration.k8s.io/apiservices/";
 
 impl UndoPlan {
-    /// Drops those of the next `count` actions whose objects Kubernetes has recreated. Returns false if there are none.
+    /// Drops those of the next `count` actions whose objects Kubernetes has recreated. Returns true if it dropped any.
     pub(super) async fn skip_made_again(&mut self, client: &ApiClient, count: usize) -> Result<bool, ClientError> {
         let known = self.made_again.len();
         for action in self.actions.iter().skip(self.written).take(count).filter(|action| action.guard == 0) {
@@ -35,7 +35,8 @@ impl UndoPlan {
         Ok(self.made_again.len() > known)
     }
 
-    /// Rebases the next `count` actions. Returns the first key with a conflict, escaped.
+    /// Rebases the next `count` unwritten actions onto the current values of their keys. Stops at the first action that
+    /// cannot be rebased, and returns its key, escaped.
     pub(super) async fn rebase(&mut self, client: &ApiClient, count: usize) -> Result<Option<String>, ClientError> {
         for action in self.actions.iter_mut().skip(self.written).take(count) {
             let living = client.get(action.key.clone(), 0).await?.unwrap_or_default();

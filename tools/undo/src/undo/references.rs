@@ -15,8 +15,8 @@ use crate::history::facts::{CLAIMS, ObjectFacts, items, text};
 use crate::history::selection::with_prefix;
 use crate::{ApiClient, KeyParts, KubeRegistry, UndoPlan, UndoScope, pb};
 
-/// For each type that a `spec` can refer to: its folder, and the fields that refer to it. Such a field is a name, or
-/// has a `name`.
+/// For each namespaced type that a `spec` can refer to: its folder, and the names of the fields that refer to it. The
+/// value of such a field is the object's name, or a structure with a `name`.
 const FIELDS: [(&str, &[&str]); 5] = [
     ("secrets", &["secretName", "secret", "secretRef", "secretKeyRef", "nodePublishSecretRef", "imagePullSecrets"]),
     ("configmaps", &["configMap", "configMapRef", "configMapKeyRef"]),
@@ -31,7 +31,8 @@ const INGRESSES: &str = "ingress";
 /// The most replicas of a StatefulSet whose claims are checked.
 const REPLICAS_MAX: i64 = 10_000;
 
-/// The keys of the objects that a stored workload names. Empty if it cannot be read.
+/// Returns the keys of the objects that the workload or Ingress in `stored` refers to, such as the Secrets that it
+/// mounts. The set is empty for other types, and for a value that cannot be read.
 pub(super) fn named_by(registry: &KubeRegistry, key: &[u8], stored: &[u8]) -> HashSet<Bytes> {
     let mut named = HashSet::new();
     let is_workload = |folder| WORKLOADS.contains(&folder) || folder == INGRESSES;
@@ -112,7 +113,8 @@ impl ObjectUsers {
         Ok(users)
     }
 
-    /// Withholds the deletion of each object in use. A workload that the plan writes counts in its planned version.
+    /// Withholds the deletion of each object that a workload still refers to. If the plan also writes or deletes that
+    /// workload, only the references that remain after the undo count.
     pub(super) fn withhold_deletions(&self, registry: &KubeRegistry, plan: &mut UndoPlan) {
         if self.is_unchecked {
             plan.notes
@@ -137,7 +139,8 @@ impl ObjectUsers {
     }
 }
 
-/// False for a workload that has ended, and for one that follows another's template, such as a Deployment's pod.
+/// True if a workload's own references keep objects in use. False if it is terminating or finished, or if another
+/// workload owns it and so supplies its template, as for a Deployment's pod.
 fn stays_by_itself(stored: &[u8]) -> bool {
     const PARENTS: [&str; 7] =
         ["Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "CronJob", "Job", "ReplicationController"];

@@ -24,7 +24,8 @@ use crate::history::facts::ObjectFacts;
 use crate::history::story::compared;
 use crate::{ApiClient, ChangeStory, ClientError, RevisionSet, UndoKind, UndoPlan, UndoScope, is_secret, pb};
 
-/// A conflict names at most this many fields, and shows values up to `SHOWN_BYTES_MAX`.
+/// A conflict's message names at most `CONFLICTS_MAX` fields. It shows a field's old and new value only if together
+/// they fit into `SHOWN_BYTES_MAX`.
 const CONFLICTS_MAX: usize = 5;
 const SHOWN_BYTES_MAX: usize = 160;
 pub(super) const CREATED_ANEW: &str = "created it anew";
@@ -153,7 +154,9 @@ fn only_scales(change: &pb::Change) -> bool {
     compared(&before.value, &after.value).fields.iter().all(|field| field.path == REPLICAS || is_bookkeeping(field))
 }
 
-/// Warns if the plan deletes a recreated key whose previous version is kept, and whose earlier deletion is not chosen.
+/// Adds a warning for each key that the plan deletes and that had been deleted and recreated before, if the version
+/// before that earlier deletion is kept. Sets `with_earlier_life` to the revisions whose undo would restore that
+/// version.
 pub(super) async fn find_earlier_lives(
     client: &ApiClient,
     scope: &UndoScope,
@@ -190,7 +193,8 @@ pub(super) struct KeyReversal {
     pub(super) has_other_changes: bool,
     /// Like `has_other_changes`, but undos and the writes that they have reversed do not count.
     pub(super) has_lasting_write: bool,
-    /// The values that later undos have restored. Each stays until the walk reaches the write that had replaced it.
+    /// The values that later undos wrote. An entry is removed when the walk, going back in time, reaches the write that
+    /// had replaced that value: the write that the undo reversed.
     pub(super) restored: Vec<Restored>,
     pub(super) scaler: Option<Scaler>,
     /// Descriptions of the conflicting later writes, such as `deleted it`.
@@ -201,7 +205,7 @@ pub(super) struct KeyReversal {
     pub(super) edit_in_deletion: Option<String>,
     /// Whether the newest later creation was an undo's; `None` without a later creation.
     pub(super) is_restored: Option<bool>,
-    /// The key before the oldest chosen change so far, and after the newest chosen change.
+    /// Two versions of the key: before the oldest chosen change reversed so far, and after the newest chosen change.
     pub(super) chosen_sides: Option<[Option<KeyValue>; 2]>,
     /// Why `state` is not known.
     pub(super) loss: Option<LossReason>,
@@ -215,7 +219,8 @@ pub(super) struct Restored {
 }
 
 impl KeyReversal {
-    /// Records a later change that is not chosen, to learn whether it still has an effect. Call it newest first.
+    /// Records a later change that is not chosen, to learn whether an undo has since reversed it. Must be called for
+    /// the changes in order, newest first.
     fn count_write(&mut self, change: &pb::Change, is_by_user: bool) {
         if change.after.as_ref().is_some_and(|created| created.version == 1) {
             self.is_restored.get_or_insert(change.is_by_undo);
@@ -233,12 +238,13 @@ impl KeyReversal {
         }
     }
 
-    /// True if the walk has not yet reached the value that a later undo has restored.
+    /// True if the walk has passed an undo, but has not yet reached the write that this undo reversed.
     fn is_undo_open(&self) -> bool {
         self.restored.iter().any(|restored| !restored.may_cancel_out)
     }
 
-    /// True if a later write still has an effect. An undo counts too, if it restored no value since the chosen change.
+    /// True if a user's later write still has an effect. A later undo also counts as such a write if the walk has not
+    /// found the write that it reversed.
     fn was_written_again(&self) -> bool {
         self.has_lasting_write || self.is_undo_open()
     }
@@ -258,7 +264,8 @@ impl KeyReversal {
         }
     }
 
-    /// The later changes that set a field to the edit's value again. A three-way merge cannot detect them.
+    /// Returns the later changes by users that set a field to the same value as the edit from `before` to `after`. They
+    /// are conflicts, but a three-way merge cannot detect them.
     fn chosen_again(&self, before: &KeyValue, after: &KeyValue) -> Vec<FieldChange> {
         if self.later_fields.is_empty() {
             return Vec::new();
@@ -317,7 +324,8 @@ impl KeyReversal {
         self.loss = None;
     }
 
-    /// The result of the walk. `moment` is that of the oldest reversed change.
+    /// Builds the result of the walk: the change to write, or the reason why the key is left out or lost. `moment` is
+    /// the revision and time of the oldest reversed change.
     pub(super) fn finding(
         mut self,
         scope: &UndoScope,
@@ -340,7 +348,8 @@ impl KeyReversal {
         }
 
         let is_undone = self.state.as_ref().map(|kv| &kv.value) == living.as_ref().map(|kv| &kv.value);
-        // Pass a leased key on, so that the verdict reports the lease, which `--force` does not override.
+        // Report a leased key as a change despite the conflict, so that `verdict.rs` gives the lease as the reason.
+        // Unlike a conflict, the lease is not overridden by `--force`.
         let is_leased = scope.leased.objection(lease_of(self.state.as_ref()), lease_of(living.as_ref())).is_some();
         let is_forced = scope.force && !(self.is_implied && is_replaced);
         if later.is_empty() || is_undone || (is_leased && !is_replaced) || is_forced {
@@ -359,13 +368,15 @@ impl KeyReversal {
         KeyFinding::LeftOut(key, why)
     }
 
-    /// Records the conflicts of a value that cannot be merged, for which every later edit is one.
+    /// Records the conflicts for a value that cannot be merged field by field. If a user has changed the key since
+    /// `written`, every difference between `written` and `state` is a conflict, except an object's bookkeeping.
     fn record_other_changes(&mut self, key: &[u8], written: &KeyValue, state: &KeyValue) {
         if !self.has_other_changes {
             return;
         }
         if written.value == state.value {
-            // An apiserver never writes the same bytes twice, so for an object that was no user's choice.
+            // Writing the same value again is a conflict, but not for a Kubernetes object: an apiserver skips an update
+            // that changes nothing, so equal bytes do not show a user's choice.
             if self.was_written_again() && !ObjectFacts::of(&state.value).is_of_apiserver() {
                 self.conflicts.push("chose this value again".to_owned());
             }
@@ -417,7 +428,8 @@ fn is_in_list(path: &str) -> bool {
     path.split('[').skip(1).any(|rest| rest.split_once(']').is_some_and(|(index, _)| index.parse::<usize>().is_ok()))
 }
 
-/// True if a later value may be based on a change: it has parts, or is a number between the old and the new one.
+/// True if the field's `later` value may still contain the effect of `change`. That holds for a list, a map, a text
+/// that is long or has separators, and a number strictly between the change's old and new value.
 fn may_build_on(change: &FieldChange, later: Option<&Value>) -> bool {
     let number =
         |value: Option<&Value>| value.and_then(|value| value.as_f64().or_else(|| value.as_str()?.parse().ok()));
@@ -432,7 +444,8 @@ fn may_build_on(change: &FieldChange, later: Option<&Value>) -> bool {
     }
 }
 
-/// Describes a write to a terminating object, if it is an edit. Undoing the deletion would drop that edit.
+/// Describes the fields that a write edited while the object was terminating; `None` if there are none. Undoing the
+/// deletion would drop that edit.
 fn edit_in_deletion(story: &ChangeStory) -> Option<String> {
     let fields = story.edits_in_deletion().into_iter().take(CONFLICTS_MAX);
     let words: Vec<String> = fields.map(|field| conflict_words(field, story.is_of_secret())).collect();
@@ -453,7 +466,7 @@ fn is_alive(version: &KeyValue) -> bool {
     !ObjectFacts::of(&version.value).is_terminating
 }
 
-/// Whether some changes of a key still have an effect.
+/// Whether a set of changes to one key still has an effect on the key's current value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeFate {
     InForce,
@@ -492,7 +505,8 @@ impl ChangeFate {
     }
 }
 
-/// True if Kubernetes has recreated the ServiceAccount `default` without a user's additions to the deleted one.
+/// True if `later` is a newly created ServiceAccount `default` without additions, while `deleted` had a user's
+/// additions.
 fn is_blank_account(deleted: &KeyValue, later: &KeyValue) -> bool {
     let is_custom = |version: &KeyValue| ObjectFacts::of(&version.value).is_custom_account;
     later.version == 1 && is_custom(later) == Some(false) && is_custom(deleted) == Some(true)

@@ -46,7 +46,8 @@ impl UndoPlan {
         self.actions.iter().filter(stops)
     }
 
-    /// The steps that finish the undo once it has stopped such deletions: a sentence, and its commands.
+    /// Returns what the user must do after the undo has stopped the deletion of a namespace or definition: an
+    /// instruction, and the commands that go with it. Returns `None` if the plan stops no such deletion.
     pub fn steps_after_stop(&self, selection: &KeySelection) -> Option<(&'static str, Vec<SuggestedRetry>)> {
         self.stopping(selection).next()?;
         let commands = self.stopping(selection).filter_map(|action| SuggestedRetry::rest(selection, action));
@@ -55,8 +56,8 @@ impl UndoPlan {
         Some((opening, commands.collect()))
     }
 
-    /// Waits for the deletions that the plan would stop, and returns `None` once all have ended. `progress` gets the
-    /// key of a namespace or definition, and the number of its remaining objects.
+    /// Waits for the deletions that the plan would stop. Returns `None` once all have ended, or else the reason not to
+    /// wait. `progress` gets the key of a namespace or definition, and the number of its remaining objects.
     pub async fn await_deletions(
         &self,
         client: &ApiClient,
@@ -89,7 +90,9 @@ impl UndoPlan {
     }
 }
 
-/// Finds a claim whose volume the deletion may destroy. For a definition, every claim with an owner is at risk.
+/// Finds a PersistentVolumeClaim whose volume the deletion of `container` may destroy: the reclaim policy is not
+/// `Retain`, or the claim is opaque. For a namespace, it checks the claims in that namespace. For a definition, it
+/// checks every claim in the cluster that has an owner or is opaque.
 async fn endangered_claim(
     client: &ApiClient,
     selection: &KeySelection,
@@ -130,7 +133,8 @@ async fn finalized_resource(
     Ok(found.map(|((key, _), _)| key))
 }
 
-/// The keys that a deletion has yet to remove, in the form that `read_each` takes.
+/// Lists the keys that the deletion of `container` has yet to remove, except ephemeral ones. Each is paired with
+/// revision 0, the current one, for `read_each`.
 async fn objects_left(
     client: &ApiClient,
     selection: &KeySelection,

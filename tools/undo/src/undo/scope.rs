@@ -49,7 +49,7 @@ pub enum Dependents {
 }
 
 impl UndoScope {
-    /// Restores the keys that are missing since the revision `to`.
+    /// Builds the request to restore the keys that existed at the revision `to` and are missing at `now`.
     pub fn of_moment(selection: KeySelection, to: i64, now: i64) -> UndoScope {
         UndoScope {
             selection,
@@ -66,7 +66,8 @@ impl UndoScope {
         }
     }
 
-    /// Reverses changes that follow the revision `to`. Fails if they belong to several clusters.
+    /// Builds the request to reverse `changes`, which are all later than the revision `to`. Fails if their keys belong
+    /// to several Kubernetes clusters.
     pub fn of_changes(
         selection: &KeySelection,
         changes: ChosenChanges,
@@ -78,7 +79,8 @@ impl UndoScope {
         Ok(UndoScope { kind: UndoKind::Changes, changes: changes.into(), changed: true, delete_new: true, ..moment })
     }
 
-    /// Reverses the changes that `history` lists for `revisions`, within `parts`. `parts` must not be empty.
+    /// Builds the request to reverse the changes that `sternpost history` lists for `revisions`, within the selections
+    /// in `parts`. `parts` must not be empty.
     pub async fn of_revisions(
         client: &ApiClient,
         parts: &[KeySelection],
@@ -99,8 +101,9 @@ impl UndoScope {
         UndoScope::of_changes(&selection, changes, to, now)
     }
 
-    /// The last revision before the selection's deletion began, if the selection is deleted and was not intact at `to`.
-    /// `None` also for an opaque namespace or definition, whose last version is from the end of its deletion.
+    /// Returns the last revision before the deletion of the selected key, namespace or definition began. Returns `None`
+    /// if that key is neither deleted nor terminating, or if it was intact at `to`. Also returns `None` for an opaque
+    /// namespace or definition: its last version is from the end of its deletion, so the start is unknown.
     pub async fn before_deletion(&self, client: &ApiClient) -> Result<Option<i64>, ClientError> {
         let key = self.selection.container.as_ref().unwrap_or(&self.selection.keys.key);
         let mut versions = client.back_from(key.clone(), self.now);

@@ -48,7 +48,7 @@ pub(super) async fn name_elsewhere(
             continue;
         }
 
-        // If that prefix has a namespace of this name itself, it belongs to another cluster.
+        // If a Namespace of this name is known below that prefix too, the key belongs to another cluster: skip it.
         let own = prefix.key(NAMESPACES, &name);
         if !has_own_namespace.contains_key(&own) {
             has_own_namespace.insert(own.clone(), client.first_known(one_key(own.clone())).await?.is_some());
@@ -63,7 +63,8 @@ pub(super) async fn name_elsewhere(
     Ok(())
 }
 
-/// The apiserver's prefix, if the value is an object in this namespace. For an opaque value, only the key is used.
+/// Returns the apiserver's etcd prefix of `key`, if `value` is an object in `namespace`. For an opaque value, the
+/// prefix is derived from the key alone.
 fn prefix_of(key: &[u8], value: &[u8], namespace: &str) -> Option<KubeRegistry> {
     let identity = match StoredValue::of(value) {
         StoredValue::Object(identity) => identity,

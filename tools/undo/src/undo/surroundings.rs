@@ -15,7 +15,8 @@ use super::{helm, opaque, owners};
 use crate::history::helm_records::release_of;
 use crate::{ApiClient, ClientError, UndoPlan, UndoScope};
 
-/// The facts about a plan, apart from its keys' own versions. With `force`, the first six fields stay empty.
+/// What the safety rules need to know about objects related to a plan's keys, such as their owners and volumes. With
+/// `force`, the first six fields stay empty.
 #[derive(Default)]
 pub(super) struct Surroundings {
     pub(super) encryption: BTreeMap<String, ResourceKeys>,
@@ -79,13 +80,14 @@ impl UndoPlan {
             found.object_users.withhold_deletions(registry, self);
         }
 
-        // This comes late, because an owner that was dropped above leaves orphans.
+        // Look for orphans only now, because a step above may have dropped an owner from the plan.
         owners::leave_orphans_out(scope, self, &found.gone_containers, found.living_owners);
         late_rollouts::defer(scope, self, found.rollout_owners);
     }
 
-    /// Withholds all deletions of objects and rewrites of Helm's records if an object keeps its chosen change. That
-    /// object may need what was created with it, such as a ConfigMap, and Helm's records must still describe it.
+    /// If the chosen change of any object cannot be undone, withholds every deletion of an object and every overwrite
+    /// of a Helm release record. That object may need what was created with it, such as a ConfigMap, and Helm's records
+    /// must still describe it.
     fn keep_what_may_be_needed(&mut self, scope: &UndoScope) {
         let registry = &scope.selection.registry;
         let withheld = self.left_out.iter().filter(|(_, why)| why.keeps_change()).map(|(key, _)| key);

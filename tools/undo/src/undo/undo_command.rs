@@ -14,7 +14,7 @@ use crate::history::key_parts::plain_start;
 use crate::history::selection::{containing, with_prefix};
 use crate::{ChangeBatch, Deletions, KeySelection, RevisionSet};
 
-/// The command of a batch names up to this many keys.
+/// The undo command for a batch lists the keys one by one if there are at most this many.
 const NAMED_KEYS_MAX: usize = 5;
 
 /// The arguments of one `sternpost undo --deleted`.
@@ -30,14 +30,14 @@ pub struct SuggestedUndo {
 pub struct SuggestedRetry {
     command: &'static str,
     target: UndoTarget,
-    /// Each behind a space. They name the cluster.
+    /// The command's other flags, each preceded by a space. They include `--etcd-prefix` if the cluster must be named.
     flags: String,
     revisions: Option<RevisionSet>,
-    /// The revision whose values it writes.
+    /// The argument of `--to`: the revision whose values the command writes.
     pub to: Option<i64>,
 }
 
-/// The keys of an undo. The texts have no control characters.
+/// The keys that an undo command selects. The strings contain no control characters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UndoTarget {
     Namespace(String),
@@ -58,7 +58,8 @@ pub enum UndoTarget {
 }
 
 impl UndoTarget {
-    /// The keys of a namespace or a prefix. `None` as for `key`.
+    /// Builds the target for a selection of several keys: a namespace, all objects or a prefix. Returns `None` if the
+    /// name or prefix cannot be printed verbatim, or if the selection's container is not a namespace.
     pub fn several(selection: &KeySelection) -> Option<UndoTarget> {
         match &selection.container {
             Some(key) => plain(selection.registry.parse(key)?.own_namespace()?.as_bytes()).map(UndoTarget::Namespace),
@@ -68,7 +69,8 @@ impl UndoTarget {
         }
     }
 
-    /// The keys of a selection that begin with a prefix, or as few more as a command can name.
+    /// Builds a target for the printable start of `prefix`, if `selection` includes all keys with that start. Otherwise
+    /// falls back to the target for the whole selection.
     fn below(selection: &KeySelection, prefix: &[u8]) -> Option<UndoTarget> {
         let prefix = plain_start(prefix);
         if selection.includes_prefix(&prefix) {
@@ -78,12 +80,14 @@ impl UndoTarget {
         }
     }
 
-    /// `None` if the key does not print as it is.
+    /// Builds the target for one key. Returns `None` if the key cannot be printed verbatim: it is too long, is not
+    /// UTF-8, or needs escapes.
     pub fn key(key: &[u8]) -> Option<UndoTarget> {
         plain(key).map(UndoTarget::Key)
     }
 
-    /// The object of a key, under the TYPE that the user has typed or else kubectl's. `None` as for `key`.
+    /// Builds the TYPE/NAME target for the object at `key`. TYPE is `kind`, as the user typed it, or else kubectl's
+    /// name for the resource. Returns `None` if `key` is not an object's key, or cannot be printed verbatim.
     pub fn object(registry: &KubeRegistry, key: &[u8], kind: Option<&str>) -> Option<UndoTarget> {
         plain(key)?;
         let object = registry.parse(key).filter(|object| !object.name.contains('/'))?;
@@ -94,7 +98,9 @@ impl UndoTarget {
         })
     }
 
-    /// These keys of one cluster: as kubectl names them if that finds each, and the user may search the cluster.
+    /// Builds a target that lists each of `keys`. It uses kubectl's TYPE/NAME if all are objects of `cluster` in at
+    /// most one namespace, and `selection` has a container or includes the cluster's prefix, so that the user may look
+    /// them up. Otherwise it lists the literal keys. Returns `None` if a key cannot be printed verbatim.
     fn each_of(selection: &KeySelection, cluster: Option<&KubeRegistry>, keys: &[&Bytes]) -> Option<UndoTarget> {
         let literal = keys.iter().map(|key| plain(key)).collect::<Option<Vec<_>>>()?;
         let may_search =
@@ -116,7 +122,8 @@ impl UndoTarget {
         })
     }
 
-    /// The undo with flags before and behind the keys. Each flag follows a space.
+    /// Builds the `sternpost undo` command for this target, with the arguments in `leading` before the keys and those
+    /// in `trailing` after them. Each argument must be preceded by a space.
     pub fn command_line(&self, leading: &str, trailing: &str) -> String {
         format!("sternpost undo{}", self.arguments(leading, trailing))
     }
@@ -145,7 +152,8 @@ impl UndoTarget {
 }
 
 impl KeySelection {
-    /// The flag that confines a command to a cluster, behind a space. Empty if the store has only `/registry`.
+    /// Returns the `--etcd-prefix` flag that confines a command to `cluster`, preceded by a space. Returns an empty
+    /// string without a cluster, and for `/registry` unless `names_cluster` is set.
     pub fn cluster_flag(&self, cluster: Option<&KubeRegistry>) -> String {
         match cluster {
             Some(cluster) if self.names_cluster || *cluster != KubeRegistry::new(KubeRegistry::STANDARD) => {
@@ -158,19 +166,22 @@ impl KeySelection {
 }
 
 impl ChangeBatch {
-    /// Its keys, if they are so few that its command names them. A user can then drop a colleague's from the command.
+    /// Returns the batch's keys, if all are known and there are at most `NAMED_KEYS_MAX`. The undo command then lists
+    /// them, so that a user can remove a key that a colleague changed.
     fn named_keys(&self) -> Option<Vec<&Bytes>> {
         let keys = BTreeSet::from_iter(self.entries.iter().map(|entry| &entry.key));
         (keys.len() == self.key_count() && keys.len() <= NAMED_KEYS_MAX).then(|| Vec::from_iter(keys))
     }
 
-    /// For plain keys, the folder that its revisions apply to, if that is narrower than the selection.
+    /// Returns the folder that contains all keys of the batch, if they belong to no Kubernetes cluster and `selection`
+    /// includes that whole folder.
     pub fn own_folder(&self, selection: &KeySelection) -> Option<String> {
         plain(&self.place).filter(|folder| self.cluster.is_none() && selection.includes_prefix(folder))
     }
 
-    /// Its undo; `None` if it is cut, or if its keys do not print as they are. `flags` each follow a space, and do not
-    /// name the cluster.
+    /// Builds the command that undoes this batch. Returns `None` if the batch is cut or lies in a hole of the history,
+    /// or if its target cannot be printed verbatim. Each flag in `flags` must be preceded by a space. `flags` must not
+    /// contain `--etcd-prefix`, which this function adds.
     pub fn command(&self, selection: &KeySelection, flags: &str) -> Option<String> {
         let named = self.named_keys().and_then(|keys| UndoTarget::each_of(selection, self.cluster.as_ref(), &keys));
         let target = match named.or_else(|| self.own_folder(selection).map(UndoTarget::Prefix)) {
@@ -186,7 +197,9 @@ impl ChangeBatch {
         Some(target.command_line(&format!(" {}", self.revisions()?), &flags))
     }
 
-    /// For a batch whose beginning was not read: the undo of its revision, if it has only one. Otherwise the listing.
+    /// Builds the command to suggest for a batch whose beginning was not read. If the batch has several changes and all
+    /// its entries share one revision, the command undoes that revision. Otherwise it is `sternpost history --since
+    /// 1h`.
     pub fn command_of_cut(&self, selection: &KeySelection) -> Option<String> {
         let target = UndoTarget::several(selection)?;
         let flags = selection.cluster_flag(self.cluster.as_ref());
@@ -200,8 +213,8 @@ impl ChangeBatch {
 }
 
 impl SuggestedUndo {
-    /// The undo for the deletions of a selection between two revisions. `None` if all of them are routine, or if no printable
-    /// command stays within the selection.
+    /// Builds the undo for the `deletions` in `selection` between the revisions `since` and `until`. Returns `None` if
+    /// all of them are routine, or if no printable command stays within the selection.
     pub fn of(selection: &KeySelection, deletions: &Deletions, since: i64, until: i64) -> Option<SuggestedUndo> {
         let missed = &deletions.missed;
         let shared = missed.shared.as_ref()?;
@@ -218,7 +231,7 @@ impl SuggestedUndo {
         Some(SuggestedUndo { target, since, until })
     }
 
-    /// The command with further flags, each behind a space.
+    /// Builds the command line, and adds `flags`. Each flag must be preceded by a space.
     pub fn command_line_with(&self, flags: &str) -> String {
         self.target.command_line(&format!(" --deleted --since {} --until {}", self.since, self.until), flags)
     }
@@ -230,7 +243,7 @@ impl SuggestedRetry {
         SuggestedRetry { command: "undo", target, flags, revisions: None, to: None }
     }
 
-    /// Gives one key the value that it had at a revision.
+    /// Builds an undo command that gives `key` the value that it had at the revision `to`.
     pub(super) fn to_moment(selection: &KeySelection, key: &[u8], to: i64, flags: String) -> Option<SuggestedRetry> {
         Some(SuggestedRetry { to: Some(to), ..SuggestedRetry::undo(selection, key, UndoTarget::key(key)?, flags) })
     }
@@ -240,17 +253,19 @@ impl SuggestedRetry {
         Some(SuggestedRetry { revisions: Some(revisions), ..undo })
     }
 
-    /// For a folder outside the cluster.
+    /// Builds a command that undoes `revisions` for the keys in `folder`, which lies outside the undo's cluster.
     pub(super) fn of_folder(folder: &[u8], revisions: RevisionSet) -> Option<SuggestedRetry> {
         let target = UndoTarget::Prefix(plain(folder)?);
         Some(SuggestedRetry { command: "undo", target, flags: String::new(), revisions: Some(revisions), to: None })
     }
 
-    /// Undoes the deletion that followed the action up to a revision, with the object's contents or dependents.
+    /// Builds an undo command that restores the action's object if it was deleted again between the action's write and
+    /// the revision `until`. The command includes the object's contents or dependents, unless it is an opaque object
+    /// that is neither a namespace nor a definition.
     pub(super) fn revive(selection: &KeySelection, action: &KeyAction, until: i64) -> Option<SuggestedRetry> {
         let key = &action.key;
         if action.facts.is_opaque && !selection.is_container(key) {
-            // Where its next deletion began is unknown, so the command names the version.
+            // The start of an opaque object's new deletion is unknown, so the command names the version with `--to`.
             return SuggestedRetry::to_moment(selection, key, action.as_of, format!(" --until {until}"));
         }
 
@@ -263,15 +278,17 @@ impl SuggestedRetry {
         ))
     }
 
-    /// Lists what was deleted since the deletion of the action's namespace or definition began. Controllers may go on
-    /// deleting until they are restarted, so only that listing can print an undo with an end.
+    /// Builds a `sternpost history` command that lists what was deleted since the deletion of the action's namespace or
+    /// definition began. It is not an undo command, because controllers may go on deleting until they are restarted.
+    /// Only the listing, run after that restart, can print an undo command with the right end revision.
     pub(super) fn rest(selection: &KeySelection, action: &KeyAction) -> Option<SuggestedRetry> {
         let target = UndoTarget::object(&selection.registry, &action.key, None)?;
         let undo = SuggestedRetry::undo(selection, &action.key, target, format!(" --deleted --since {}", action.as_of));
         Some(SuggestedRetry { command: "history", ..undo })
     }
 
-    /// Takes back the writes to the action's key that followed it up to a revision. A later write is a conflict.
+    /// Builds an undo command that takes back the writes to the action's key between the action's own write and the
+    /// revision `until`. The command treats a write after `until` as a conflict.
     pub(super) fn reverse(selection: &KeySelection, action: &KeyAction, until: i64) -> Option<SuggestedRetry> {
         if action.facts.is_opaque || until <= action.written_at {
             return SuggestedRetry::rewrite(selection, action, until);
@@ -283,8 +300,9 @@ impl SuggestedRetry {
         SuggestedRetry::of_key(selection, &action.key, revisions)
     }
 
-    /// Gives the action's key alone the action's version again, unless it is edited after a revision. That is 0 after
-    /// a write without an answer, and the present time takes its place.
+    /// Builds an undo command that repeats the action for its key only. The command skips the key if it was edited
+    /// after the revision `until`. `until` is 0 if the write got no response; the command then passes the current time
+    /// to `--until`.
     pub(super) fn rewrite(selection: &KeySelection, action: &KeyAction, until: i64) -> Option<SuggestedRetry> {
         let until = if until > 0 { until.to_string() } else { format!("{:.0}", Timestamp::now()) };
         let flag = if action.deletes() { "--delete-new" } else { "--changed" };
@@ -293,7 +311,7 @@ impl SuggestedRetry {
         SuggestedRetry::to_moment(selection, &action.key, action.as_of, format!(" --until {until} {flag}{force}"))
     }
 
-    /// The command with further flags, each behind a space.
+    /// Builds the command line, and adds `flags`. Each flag must be preceded by a space.
     pub fn command_line_with(&self, flags: &str) -> String {
         let revisions = self.revisions.as_ref().map(|set| format!(" {set}")).unwrap_or_default();
         let to = self.to.map(|to| format!(" --to {to}")).unwrap_or_default();
@@ -305,7 +323,7 @@ impl SuggestedRetry {
     }
 }
 
-/// The key, if all of it prints as it is.
+/// Returns `key` as text if it can be printed verbatim: it is UTF-8, needs no escapes, and is not too long.
 fn plain(key: &[u8]) -> Option<String> {
     Some(plain_start(key)).filter(|start| start.len() == key.len())
 }

@@ -9,7 +9,8 @@ use super::validation::{self, ApiRefusal};
 use crate::history::bookkeeping::MANAGERS;
 use crate::history::facts::{items, text};
 
-/// A DaemonSet's controller considers every pod with this number up to date, so no number may be used twice.
+/// The annotation that numbers a DaemonSet's pod templates. The controller considers every pod with the current number
+/// up to date, so an undo must never reuse an old number.
 pub(super) const TEMPLATE_GENERATION: &str = "/metadata/annotations/deprecated.daemonset.template.generation";
 pub(super) const GENERATION: &str = "/metadata/generation";
 
@@ -20,7 +21,8 @@ pub(super) struct ObjectUpdate {
 }
 
 impl ObjectUpdate {
-    /// Updates a living object, which has `generation`, to an old version. `None` if their types or encodings differ.
+    /// Builds the update that reverts `living` to the version `old`. `generation` is the generation of `living`.
+    /// Returns `None` if the types or encodings of the two versions differ.
     pub(super) fn back_to(old: &[u8], living: &[u8], generation: i64) -> Option<ObjectUpdate> {
         let generation = (generation > 0).then_some(generation.saturating_add(1));
         Some(ObjectUpdate::of(living, edited(old, ObjectEdit { generation, living: Some(living) })?))
@@ -60,7 +62,8 @@ impl ObjectUpdate {
     }
 }
 
-/// A Service that goes back to the type ClusterIP loses the node ports of later edits too.
+/// Removes all node ports from a Service of the type ClusterIP. If an undo restores that type, ports that later edits
+/// added may still have a `nodePort`, which the type does not allow.
 fn drop_node_ports(object: &mut Value) {
     if ["/apiVersion", "/kind", "/spec/type"].map(|path| text(object, path)) == ["v1", "Service", "ClusterIP"]
         && let Some(Value::Array(ports)) = object.pointer_mut("/spec/ports")
@@ -71,7 +74,8 @@ fn drop_node_ports(object: &mut Value) {
     }
 }
 
-/// Keeps the cluster IPs that a recreated Service has now, unless the user had set the old ones explicitly.
+/// Copies a Service's cluster IPs from the living version `old` into the version to write, `new`. They differ if the
+/// Service was recreated. `new` keeps its own IPs if a user had set them explicitly, or if the IP families differ.
 fn keep_cluster_ips(old: &Value, new: &mut Value) {
     let has_address = |object: &Value| {
         ["/apiVersion", "/kind"].map(|path| text(object, path)) == ["v1", "Service"]

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::definitions;
 use crate::history::facts::{items, text};
 
-/// Kinds, and their fields that never change.
+/// Immutable fields. Each row has a space-separated list of kinds, and one of JSON pointers to their fields.
 const IMMUTABLE: [(&str, &str); 14] = [
     ("DaemonSet Deployment Job ReplicaSet StatefulSet", "/spec/selector"),
     ("StatefulSet", "/spec/serviceName /spec/volumeClaimTemplates /spec/podManagementPolicy"),
@@ -29,7 +29,7 @@ const IMMUTABLE: [(&str, &str); 14] = [
     ("PersistentVolumeClaim", "/spec/accessModes /spec/selector /spec/volumeMode /spec/dataSource"),
 ];
 
-/// Kinds, and their fields that never change once they are set.
+/// Fields that are immutable once they are set, in the format of `IMMUTABLE`.
 const SET_ONCE: [(&str, &str); 3] = [
     ("Node", "/spec/podCIDR /spec/podCIDRs /spec/providerID"),
     ("PersistentVolume", "/spec/nodeAffinity"),
@@ -189,7 +189,7 @@ fn contradiction_in_workload(spec: &Value) -> Option<&'static str> {
     None
 }
 
-/// The number that `500m` or `2Gi` stands for.
+/// Parses a Kubernetes quantity, such as `500m` or `2Gi`.
 pub(super) fn quantity(text: &str) -> Option<f64> {
     let digits = text.trim_end_matches(char::is_alphabetic);
     let unit = text.strip_prefix(digits)?;

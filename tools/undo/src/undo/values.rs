@@ -21,7 +21,7 @@ use crate::{ApiClient, ClientError, KubeRegistry, RevisionSet, UndoScope, one_ke
 /// The most bytes of values that a plan holds, and the most that it rereads at a time.
 const HELD_BYTES_MAX: usize = 8 << 20;
 const WINDOW_BYTES_MAX: usize = 2 << 20;
-/// The memory that two held values take beside their bytes.
+/// The memory overhead of one action's `ActionValues`, in addition to the bytes of the two values.
 const OVERHEAD_BYTES: usize = 256;
 
 #[derive(Clone, Debug)]
@@ -46,7 +46,7 @@ pub(super) struct ValueFacts {
     pub(super) addresses: Vec<UniqueAddress>,
     /// For a workload, the keys of the objects that it refers to.
     pub(super) named: Vec<Bytes>,
-    /// True for a record that Helm wrote in the middle of a run.
+    /// True for a Helm release record that was written in the middle of a run.
     pub(super) is_unfinished: bool,
 }
 
@@ -76,14 +76,16 @@ impl KeyAction {
         self.values().replaced.as_ref()
     }
 
-    /// Replaces the value to write, if it is held. Otherwise the caller must make `load` compute the same value.
+    /// Replaces the value to write, if the plan holds this action's values in memory. Otherwise it does nothing, and
+    /// the caller must make sure that `load` computes the same value.
     pub(super) fn set_value(&mut self, value: Bytes) {
         if let Some(values) = &mut self.values {
             values.value = Some(value);
         }
     }
 
-    /// Makes the final edits, once the plan is decided. It must run exactly once each time the values are read.
+    /// Makes the final edits to an object's value, once the plan is decided: adjusts a restored object's generation,
+    /// and for a write adds the undo's `managedFields` entry. It must run exactly once each time the values are read.
     pub(super) fn finish_value(&mut self, registry: &KubeRegistry, purpose: ValueUse) -> Result<(), ClientError> {
         if self.facts.is_object
             && let Some(value) = self.value()
@@ -96,14 +98,15 @@ impl KeyAction {
 }
 
 impl UndoPlan {
-    /// Counts the values of a new action. False if the plan has no room for them.
+    /// Adds the `bytes` of a new action's values to the plan's total. Returns false if the total had already reached
+    /// `HELD_BYTES_MAX`, so that the plan should not hold these values.
     pub(super) fn make_room(&mut self, bytes: usize) -> bool {
         let has_room = self.value_bytes < HELD_BYTES_MAX;
         self.value_bytes += OVERHEAD_BYTES + bytes;
         has_room
     }
 
-    /// Copies of some actions, with their values.
+    /// Returns copies of `actions`, with the values that `purpose` needs loaded.
     pub(super) async fn loaded(
         &self,
         client: &ApiClient,
@@ -195,7 +198,8 @@ async fn load_run(client: &ApiClient, scope: &UndoScope, run: &mut [&mut KeyActi
     let has_living = run.iter().any(|action| action.guard != 0);
     let living = if has_living { versions_at(client, &keys, scope.now).await } else { vec![None; keys.len()] };
     for ((action, mut before), mut after) in run.iter_mut().zip(wanted).zip(living) {
-        // For a busy key, the history may keep the last value only with the deletion.
+        // For a frequently written key, the history may keep the wanted version only as the previous value of the
+        // deletion that follows it. So read that change if the range did not return the version.
         if !action.deletes() && before.as_ref().is_none_or(|kv| kv.mod_revision != action.mod_revision) {
             let next = client.back_from(action.key.clone(), action.as_of + 1).next().await?;
             before = next.and_then(|change| if change.before_is_corrupt { None } else { change.before });

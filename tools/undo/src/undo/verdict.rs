@@ -47,12 +47,13 @@ impl<'a> VersionPair<'a> {
         VersionPair { scope, change, folder, old, new, kind }
     }
 
-    /// The reason to leave the key to Kubernetes, unless the user has chosen it.
+    /// Returns the reason why the key should be left to Kubernetes, if any. `verdict` ignores that reason if the user
+    /// has named the key or chosen its change.
     pub(super) fn objection(&self) -> Option<LeftOutReason> {
         self.old.why_left_out(self.folder, self.kind).or_else(|| self.new.why_left_out(self.folder, self.kind))
     }
 
-    /// The generation of the living object, if a write is an update of that object to the old one.
+    /// Returns the generation of the living object if the undo reverts one object to an older version, and else `None`.
     pub(super) fn updated_generation(&self) -> Option<i64> {
         (self.kind == ActionKind::Revert && self.old.is_object && self.new.is_object).then_some(self.new.generation)
     }
@@ -76,7 +77,7 @@ impl<'a> VersionPair<'a> {
 
         let force = self.scope.force;
         let is_change = self.scope.kind == UndoKind::Changes;
-        // Neither the type nor the dependents of an object below another cluster's prefix are known.
+        // The type and dependents of an object below another cluster's prefix are unknown, so it may contain data.
         let is_foreign = is_change && self.folder.is_empty() && self.new.is_of_apiserver();
         match (before, after) {
             (None, _) if (PROTECTED.contains(&self.folder) || is_foreign) && !force => {
@@ -97,12 +98,14 @@ impl<'a> VersionPair<'a> {
 
     fn reverted(&self, old: &KeyValue, living: &KeyValue) -> Result<KeyVerdict, LeftOutReason> {
         let force = self.scope.force;
-        // Its `deletionTimestamp` cannot be told from an edit, and removing it would not stop the deletion.
+        // In an opaque namespace, a write that set `deletionTimestamp` looks like any other edit. Reverting that write
+        // would not stop the deletion, so leave the namespace out.
         if self.folder == NAMESPACES && self.new.is_opaque && self.scope.kind == UndoKind::Changes && !force {
             return Err(LeftOutReason::MayBeTerminating);
         }
 
-        // Such a value can be written unread: its uid is unchanged, and it has no generation or status to preserve.
+        // An opaque old value can be written unchanged if the key was not recreated, so that the uid is the same, and
+        // its type has no generation or status to preserve.
         let needs_no_edit =
             (!has_status(self.folder) || self.folder == NAMESPACES) && old.create_revision == living.create_revision;
         if (self.old.is_opaque || self.new.is_opaque) && !needs_no_edit && !force {

@@ -1,6 +1,6 @@
 //! Watches the objects that an undo has written, and finds those that Kubernetes has deleted or changed again.
 //!
-//! No rule of a plan knows every controller, so this check has the last word.
+//! The planning rules cannot know every controller, so only this check shows whether the undo has lasted.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -23,9 +23,11 @@ use crate::history::facts::{ObjectFacts, has_status, items, text};
 use crate::{ApiClient, ClientError, KeySelection, KubeRegistry, SuggestedRetry, UndoPlan, pb};
 
 const WATCH_TIME: Duration = Duration::from_secs(5);
-/// An opaque object may be terminating, and the controller of namespaces waits 5 seconds before it acts.
+/// The longer watch that applies if an object is opaque. Such an object may be terminating, and the namespace
+/// controller waits 5 seconds before it acts.
 const OPAQUE_WATCH_TIME: Duration = Duration::from_secs(10);
-/// A controller that has begun works through its queue. Each finding extends the watch to this time, up to the limit.
+/// Each new relapse keeps the watch going for at least `QUIET_TIME` more, because the controller that caused it may
+/// still be working through its queue. The extensions stop after `WATCH_TIME_MAX`.
 const QUIET_TIME: Duration = Duration::from_secs(3);
 const WATCH_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,7 +39,7 @@ enum RelapseKind {
     Terminating,
     MadeAnew,
     Overwritten,
-    /// An opaque value, of which only the metadata may have changed.
+    /// An opaque value was written again. It cannot be read, so the write may have changed only its metadata.
     Rewritten,
 }
 
@@ -46,7 +48,7 @@ enum RelapseKind {
 pub struct Relapse {
     key: Bytes,
     kind: RelapseKind,
-    /// The store's revision at the end of the watch. A retry takes back no later write.
+    /// The store's revision at the end of the watch. The suggested retry does not undo writes after this revision.
     until: i64,
 }
 
@@ -56,7 +58,7 @@ impl Relapse {
         matches!(self.kind, RelapseKind::Deleted | RelapseKind::Terminating)
     }
 
-    /// What has to happen before the retries.
+    /// Returns the advice on what the user must do before running the commands of `UndoPlan::retries`.
     pub fn remedy(relapses: &[Relapse]) -> &'static str {
         if relapses.iter().any(Relapse::is_deletion) {
             "restart kube-controller-manager, whose garbage collector remembers deleted owners, and pause any operator \
@@ -68,8 +70,9 @@ impl Relapse {
 }
 
 impl UndoPlan {
-    /// The commands that write these keys again, owners first. Repeating the undo itself would not do: it leaves out what
-    /// was deleted under a living owner, and without a moment it would undo itself.
+    /// Builds the commands that write the keys of `relapses` again, owners first. Repeating the original command would
+    /// not work: it leaves out an object that was deleted while its owner exists, and without a fixed moment it would
+    /// undo the undo.
     pub fn retries(&self, selection: &KeySelection, relapses: &[Relapse]) -> Vec<SuggestedRetry> {
         let relapses: HashMap<&Bytes, &Relapse> = relapses.iter().map(|relapse| (&relapse.key, relapse)).collect();
         let is_deleted = |key: &Bytes| relapses.get(key).is_some_and(|relapse| relapse.is_deletion());
@@ -109,7 +112,7 @@ impl fmt::Display for Relapse {
     }
 }
 
-/// The watch of one undo.
+/// The check that watches the objects which one undo has written.
 pub struct UndoCheck<'a> {
     plan: &'a UndoPlan,
     registry: &'a KubeRegistry,
@@ -119,13 +122,13 @@ pub struct UndoCheck<'a> {
 
 struct WatchedObject<'a> {
     action: &'a KeyAction,
-    /// The `mod_revision` that `relapse` is about; 0 if the key was missing.
+    /// The key's `mod_revision` when `relapse` was last computed, or else after the undo's write; 0 for a missing key.
     seen: i64,
     relapse: Option<RelapseKind>,
 }
 
 impl<'a> UndoCheck<'a> {
-    /// `None` if the plan has written no object of Kubernetes.
+    /// Builds the check for the written actions of `plan`. Returns `None` if none of them is a Kubernetes object.
     pub fn of(plan: &'a UndoPlan, selection: &'a KeySelection) -> Option<UndoCheck<'a>> {
         let registry = &selection.registry;
         let is_object = |action: &&KeyAction| action.is_object(registry);
@@ -149,14 +152,15 @@ impl<'a> UndoCheck<'a> {
         if self.objects.iter().any(|object| object.action.facts.is_opaque) { OPAQUE_WATCH_TIME } else { WATCH_TIME }
     }
 
-    /// Makes sure that the controllers have seen every object: otherwise their silence would prove nothing.
-    /// `progress` gets the number of rewritten objects, and their total.
+    /// Writes the objects that share a revision once more, each in a revision of its own, so that no controller misses
+    /// one. Otherwise a watch without relapses would prove nothing. `progress` gets the number of rewritten objects,
+    /// and their total.
     pub async fn rewrite(&self, client: &ApiClient, progress: impl FnMut(usize, usize)) -> Result<(), ClientError> {
         let actions: Vec<&KeyAction> = self.objects.iter().map(|object| object.action).collect();
         own_revisions::repeat_shared(client, self.registry, &actions, progress).await
     }
 
-    /// Follows `rewrite`. Returns the objects whose undo did not last.
+    /// Polls the objects until the watch time is over, and returns those whose undo did not last. Call `rewrite` first.
     pub async fn watch(mut self, client: &ApiClient) -> Result<Vec<Relapse>, ClientError> {
         let began = Instant::now();
         let mut end = began + self.time();
@@ -184,7 +188,7 @@ impl<'a> UndoCheck<'a> {
     /// Lists the keys of each folder, and reads only the values that have changed.
     async fn poll(&mut self, client: &ApiClient) -> Result<(), ClientError> {
         let registry = self.registry;
-        // The user may lack the right to the namespaces between two others.
+        // List each folder separately: one range over several could include a namespace that the user may not read.
         let is_same_type =
             |one: &WatchedObject<'_>, next: &WatchedObject<'_>| folder(&one.action.key) == folder(&next.action.key);
 
@@ -206,7 +210,7 @@ impl<'a> UndoCheck<'a> {
     }
 }
 
-/// 0 for a missing key.
+/// Reads the current `mod_revision` of each of the sorted `objects` with one listing. A missing key gets 0.
 async fn mod_revisions(client: &ApiClient, objects: &[WatchedObject<'_>]) -> Result<Vec<i64>, ClientError> {
     let mut revisions = vec![0; objects.len()];
     let Some((first, last)) = objects.first().zip(objects.last()) else { return Ok(revisions) };
@@ -239,13 +243,15 @@ fn relapse(action: &KeyAction, folder: &str, living: Option<&KeyValue>) -> Optio
         return Some(RelapseKind::Terminating);
     }
 
-    // Controllers maintain status and metadata, and many a field of a restored object. They should leave the data of
-    // Secrets and ConfigMaps alone, and the fields that the undo has put back. The one field of an opaque value has no path.
-    // A label or annotation counts if it has the undone value again.
+    // Controllers maintain status and metadata, and many other fields of a restored object. So a change is a relapse
+    // only in these cases:
+    // - The type has no status, like Secrets and ConfigMaps, and its data changed.
+    // - The undo had reverted the field. An opaque value counts as one field with an empty path.
+    // - A label or annotation again has the value that the undo replaced.
     let put_back = if action.revives.is_some() { Vec::new() } else { action.fields() };
     let written = ReadableValue::of(written);
     let changes = ValueChanges::between(Some(&written), &value);
-    // An add-on goes on writing its restored ConfigMap.
+    // It is no relapse if a controller that already managed a restored ConfigMap, such as an add-on, writes it again.
     let managers = written.object().map_or(&[][..], |object| items(object, MANAGERS));
     let was_its_own =
         |author: &String| !is_manual(author) && managers.iter().any(|entry| text(entry, "/manager") == author);

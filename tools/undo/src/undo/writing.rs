@@ -15,30 +15,33 @@ use crate::{ApiClient, ClientError};
 /// The limits of one transaction, unless the server has lower ones. A larger value has a transaction of its own.
 const TXN_KEYS: usize = 100;
 const TXN_BYTES: usize = 1 << 20;
-/// The bytes of a guard and a put, beside key and value.
+/// The encoded size of one compare and one put in a transaction, not counting the key and the value.
 const ACTION_BYTES: usize = 48;
-/// The tries of one transaction, while controllers write the status of its objects.
+/// The most attempts at one transaction. Its compares can fail repeatedly while controllers update its objects' status.
 const ATTEMPTS_MAX: usize = 20;
 
-/// The time that apiservers get to see a definition, or that a namespace is no longer terminating; the store cannot tell
-/// when they have. Until then they deny that the definition's objects exist, so the garbage collector deletes their
-/// dependents. And they refuse new objects in the namespace, which controllers do not try again.
-/// The garbage collector gets the same time to see opaque workloads.
+/// The pause that lets apiservers see a restored CustomResourceDefinition, or that a namespace is no longer
+/// terminating. It is a fixed time, because the store cannot tell when they have.
+///
+/// Until then, apiservers deny that the definition's objects exist, so the garbage collector deletes their dependents.
+/// They also refuse new objects in the namespace, and controllers do not retry those.
+/// The same pause lets the garbage collector see opaque workloads before their rollouts are written.
 pub(super) const HEAD_START: Duration = Duration::from_secs(2);
 
 impl UndoPlan {
-    /// Writes the actions until a transaction fails. Returns the revision of the last one.
+    /// Writes the actions in order, and stops if a transaction fails. Returns the revision of the last write.
     pub async fn write(&mut self, client: &ApiClient) -> Result<i64, ClientError> {
         self.write_with_progress(client, |_| {}).await
     }
 
-    /// Tells `progress` how many keys it has written. A caller that cancels it must call `add_owners`.
+    /// Like `write`, and calls `progress` with the number of keys written so far. A caller that cancels this future
+    /// must call `add_owners`, because written objects may still lack their owner references.
     pub async fn write_with_progress(
         &mut self,
         client: &ApiClient,
         progress: impl FnMut(usize),
     ) -> Result<i64, ClientError> {
-        // The objects that are written get their owners after a failure too.
+        // Add the delayed owner references even if a transaction failed, since earlier ones have written objects.
         let actions = self.write_actions(client, progress).await;
         let owners = self.add_owners(client).await;
         Ok(actions?.max(owners?))
@@ -50,7 +53,8 @@ impl UndoPlan {
         let mut attempts = 0;
         let mut paused_at = None;
         while self.written < self.actions.len() {
-            // A dropped action moves the later pauses. A retry does not pause again: its guards would be stale by then.
+            // Recompute the pauses, because dropping an action shifts their indexes. A retried transaction does not
+            // pause again: its `mod_revision` guards would be stale after the pause.
             let pauses = self.pauses();
             if pauses.contains(&self.written) && paused_at != Some(self.written) {
                 tokio::time::sleep(HEAD_START).await;
@@ -87,7 +91,8 @@ impl UndoPlan {
                 reply => reply?,
             };
             if !reply.succeeded {
-                // No revision has a rebased value, so the plan holds it.
+                // Keep the loaded values in the plan. They are about to be rebased, and a rebased value cannot be
+                // reread from any revision.
                 self.actions.splice(self.written..self.written + count, actions);
                 if self.skip_made_again(client, count).await? {
                     continue;
@@ -116,7 +121,7 @@ impl UndoPlan {
         .into())
     }
 
-    /// The numbers of written actions after which Kubernetes gets its head start, in order.
+    /// Returns the indexes of the actions before which the undo pauses for `HEAD_START`, in ascending order.
     fn pauses(&self) -> Vec<usize> {
         let definitions = self.actions.partition_point(|action| action.stage == UndoStage::Definition);
         let containers = self.actions.partition_point(|action| action.stage < UndoStage::Content);
@@ -131,7 +136,8 @@ impl UndoPlan {
         pauses.into_iter().filter(|(_, is_needed)| *is_needed).map(|(at, _)| at).collect()
     }
 
-    /// Records that the next action cannot be written, and drops it. False if later actions need it.
+    /// Adds the next action's key to `too_large`, and drops the action. If later actions may depend on that action,
+    /// keeps it and returns false, so that the undo stops.
     fn skip_too_large(&mut self) -> bool {
         let Some([action, later @ ..]) = self.actions.get(self.written..) else { return false };
         self.too_large.push(action.key.clone());
@@ -144,8 +150,9 @@ impl UndoPlan {
     }
 }
 
-/// The first actions that fit into one transaction. Actions that belong together are split only if they alone are too
-/// many.
+/// Returns the leading actions that go into the next transaction: at least one, and otherwise within `keys_max` and
+/// `TXN_BYTES`. Actions that belong together, such as an owner and its dependents, are split only if that group alone
+/// exceeds a limit.
 fn first_txn(actions: &[KeyAction], keys_max: usize) -> &[KeyAction] {
     let mut bytes = 0;
     let fits = |action: &&KeyAction| {
@@ -153,7 +160,8 @@ fn first_txn(actions: &[KeyAction], keys_max: usize) -> &[KeyAction] {
         bytes <= TXN_BYTES
     };
     let fitting = actions.iter().take(keys_max).take_while(fits).count().max(1);
-    // Opaque data share a transaction with the workloads behind them, which may own them, if they can.
+    // If not all actions fit, end the transaction before the opaque Secrets, claims and volumes. They can then share
+    // the next transaction with the workloads that follow them, which may be their owners.
     let opaque_data = actions.iter().take(fitting).position(|action| action.family.rank == FamilyRank::OpaqueData);
     let fitting = opaque_data.filter(|first| *first > 0 && fitting < actions.len()).unwrap_or(fitting);
     let parts_nothing = |end: &usize| match actions.get(end - 1..=*end) {
@@ -170,7 +178,7 @@ fn first_txn(actions: &[KeyAction], keys_max: usize) -> &[KeyAction] {
 
 impl KeyAction {
     fn bytes(&self) -> usize {
-        // A value that is not held is read together with the one that it replaces.
+        // For values that are not held, count both the written and the replaced value, because both are loaded.
         let value_bytes = if self.values.is_some() { self.value().map_or(0, Bytes::len) } else { self.value_bytes };
         ACTION_BYTES + 2 * self.key.len() + value_bytes
     }
@@ -181,14 +189,15 @@ impl KeyAction {
     }
 }
 
-/// A put that happens only if the key still has the `mod_revision` `guard`.
+/// Builds a transaction that puts `value` only if `key` still has the `mod_revision` `guard`.
 pub(super) fn guarded_put(key: Bytes, guard: i64, value: Bytes) -> etcd::TxnRequest {
     let mut txn = etcd::TxnRequest::default();
     add_write(&mut txn, key, guard, Some(value));
     txn
 }
 
-/// Without a value it deletes the key.
+/// Adds a write of `key` to `txn`, and a compare of its `mod_revision` with `guard`. The write is a put of `value`, or
+/// a deletion if `value` is `None`.
 fn add_write(txn: &mut etcd::TxnRequest, key: Bytes, guard: i64, value: Option<Bytes>) {
     use etcd::compare::{CompareTarget, TargetUnion};
     use etcd::request_op::Request::{RequestDeleteRange, RequestPut};
