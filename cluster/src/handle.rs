@@ -45,14 +45,15 @@ pub struct ClusterHandle {
 struct NodeCell {
     /// `None` once the member has ended.
     node: Mutex<Option<(RaftNode, ThreadSurroundings)>>,
-    /// The number of inputs that the thread has yet to handle. While it is not zero, no caller handles an input itself.
+    /// The number of queued inputs that the Raft thread has yet to handle. While it is not zero, `try_here` handles no
+    /// input on a caller's thread.
     queued: AtomicUsize,
     /// Inputs that found the queue full and must not be lost. The thread takes them with its next batch.
     overflow: Mutex<Vec<NodeInput>>,
-    /// The proposals that the thread has yet to handle, in order. The committer withdraws them before it proposes anything
-    /// again: their callers may have given up while the disk hung.
+    /// The proposals that the Raft thread has yet to handle, in order. The keyspace's committer clears this list before
+    /// it repeats a proposal, because the clients of these proposals may have given up while the disk hung.
     proposals: Mutex<Vec<NodeInput>>,
-    /// Alive while `keep_time` runs.
+    /// The ticker by which the Raft thread times its own ticks. It exists only while the future of `keep_time` does.
     ticker: Mutex<Weak<Mutex<Ticker>>>,
 }
 
@@ -164,7 +165,8 @@ impl ClusterHandle {
         self.shared.view.subscribe()
     }
 
-    /// Resolves when the member cannot go on. A write of entries that it has not confirmed may still be running then.
+    /// Waits until the member has to stop, and returns the reason. A disk write of entries that the member has not yet
+    /// acknowledged may still be running when this returns.
     pub async fn departed(&self) -> Departure {
         let mut departure = self.shared.departure.subscribe();
         let found = departure.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
@@ -195,7 +197,8 @@ impl ClusterHandle {
         self.submit(NodeInput::Message(from, message)).await;
     }
 
-    /// Says that the connection to a member has broken. If that is the leader, a waiting write is proposed again at once.
+    /// Reports that the connection to the member `to` has broken. If `to` is the leader, a write that awaits its commit
+    /// is proposed again at once. Otherwise, nothing happens.
     pub fn report_broken_link(&self, to: MemberId) {
         if self.standing().leader == Some(to) {
             self.submit_without_waiting(NodeInput::LinkBroken);
@@ -203,12 +206,13 @@ impl ClusterHandle {
         }
     }
 
-    /// Sets [`Colleagues::lease_grace`].
+    /// Sets [`Colleagues::lease_grace`]: the time that a new term adds to every lease.
     pub fn set_lease_grace(&self, grace: Duration) {
         *self.shared.lease_grace.lock() = grace;
     }
 
-    /// The highest term that this member has heard of. The view shows a term only after its fsync.
+    /// Returns the highest Raft term that this member has heard of. It can be ahead of the term in `view`, which shows
+    /// a term only after that term is fsynced.
     pub fn newest_term(&self) -> u64 {
         self.shared.newest_term.load(Ordering::SeqCst)
     }
@@ -223,7 +227,9 @@ impl ClusterHandle {
         &self.shared.reluctant
     }
 
-    /// Records the members that do not answer this one. The leader does not resign for a quorum that needs them.
+    /// Records the `members` that do not answer this member. As a follower, this member tells the leader whether the
+    /// other voters could form a quorum without the leader and without `members`. A leader whose writes are blocked
+    /// resigns only if some follower reports such a quorum.
     pub fn set_absent(&self, members: BTreeSet<MemberId>) {
         *self.shared.absent.lock() = members;
     }
@@ -233,8 +239,9 @@ impl ClusterHandle {
         self.ask_for(AskedChange { id, change, successor: None }).await
     }
 
-    /// Removes a member and adds a learner with its peer URLs in one change, if this member leads. Returns the
-    /// committed table. Errors: those of a removal; `UrlsTaken` while the old member still sends messages.
+    /// Removes the member `old` and adds the learner `new` with the peer URLs of `old`, in one membership change, if
+    /// this member leads. Returns the committed table. Errors: those of a removal; `UrlsTaken` while `old` still sends
+    /// messages.
     pub async fn swap(&self, old: MemberId, new: MemberId) -> Result<MemberTable, ChangeRefusal> {
         self.ask_for(AskedChange { id: old, change: MemberChange::Remove, successor: Some(new) }).await
     }
@@ -262,8 +269,9 @@ impl ClusterHandle {
         self.shared.store.is_out_of_space()
     }
 
-    /// Frees the log's tail, pinned entries included, when the volume has no space for the database file. Members that
-    /// lag then need a snapshot. A log that is out of space itself does this without being asked.
+    /// Asks the Raft thread to drop the old entries that the log keeps only for other members, including pinned ones.
+    /// Call this when the volume has no space for the database file. Members that lag then need a snapshot. If the log
+    /// itself runs out of space, it drops those entries without this call.
     pub fn shed_log(&self) {
         self.submit_without_waiting(NodeInput::ShedLog);
     }
@@ -298,7 +306,8 @@ impl ClusterHandle {
             return Some(input);
         }
 
-        // Ticks that passed before a message must come first, or they would count as silence of its sender.
+        // Handle the ticks that have already passed before `input`. After a message, they would advance the election
+        // timer as if the sender had been silent since that message.
         let ticks = self.cell.ticker.lock().upgrade().map_or(0, |ticker| ticker.lock().take_early());
         work_on(&mut running, (0..ticks).map(|_| NodeInput::Tick).chain([input]));
         None
@@ -359,7 +368,8 @@ fn run(cell: &NodeCell, mut inputs: mpsc::Receiver<NodeInput>) {
     loop {
         let mut running = cell.node.lock();
         cell.queued.fetch_sub(batch.len(), Ordering::SeqCst);
-        // Keep one tick per batch. If this member hung, the missed ticks must not count as silence of the others.
+        // Keep at most one queued tick per batch. Ticks pile up while this member hangs, and Raft would take them for a
+        // time in which the other members were silent.
         let mut ticked = false;
         batch.retain(|input| !matches!(input, NodeInput::Tick) || !std::mem::replace(&mut ticked, true));
         batch.append(&mut cell.overflow.lock());

@@ -24,12 +24,14 @@ const KINDS: [MessageType; 13] = [
     MessageType::MsgReadIndexResp,
 ];
 
-/// A message for another member. It may be lost, delayed or repeated. The connection names sender and receiver.
+/// A Raft message for another member. It may be lost, delayed or repeated. It has no fields for sender and receiver,
+/// because the connection identifies both.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerMessage {
     kind: usize,
     term: u64,
-    /// With `log_term`, the entry that the message is about; for a snapshot, where the sender's log begins.
+    /// `index` and `log_term` identify the log entry that the message refers to, as in raft-rs. In a `MsgSnapshot`,
+    /// they are the index and term of the snapshot, where the sender's log begins.
     index: u64,
     log_term: u64,
     commit: u64,
@@ -50,19 +52,20 @@ impl PeerMessage {
         Some(PeerMessage { kind, term, index, log_term, commit, commit_term, reject, reject_hint, context, entries })
     }
 
-    /// The bytes of the entries that it contains.
+    /// Returns the total size of the contents of the message's entries, in bytes.
     pub fn entry_bytes(&self) -> usize {
         self.entries.iter().map(|entry| entry.content.len()).sum()
     }
 
-    /// True for a proposal or an append, even an empty one. These belong on one connection, in their order. All other
-    /// messages are small, may overtake them, and should not wait for them.
+    /// True for a proposal or an append, even an empty one. The transport must send these messages in order, on one
+    /// connection. All other messages are small and may overtake them, so they should not queue behind them.
     pub fn belongs_with_entries(&self) -> bool {
         matches!(KINDS.get(self.kind), Some(MessageType::MsgPropose | MessageType::MsgAppend))
     }
 
-    /// True if the message is routine for a receiver in `term`: at most, it appends frames after the entry `last`, and
-    /// it makes the receiver read no old entry.
+    /// True if a receiver whose term is `term` and whose last index is `last` can handle the message without waiting
+    /// for its disk. Such a message changes no term or vote, replaces no entry, appends no table of members, and makes
+    /// the receiver read no old entry.
     pub(crate) fn is_routine(&self, term: u64, last: u64) -> bool {
         use MessageType::*;
         let is_routine = self.term == term && !self.reject;

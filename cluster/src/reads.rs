@@ -1,4 +1,6 @@
-//! Reads that wait for the leader's commit index. One request for that index, a *question*, serves all earlier reads.
+//! Linearizable reads that wait for the leader's commit index.
+//!
+//! One ReadIndex request, a *question* in this code, serves all reads that arrived before it was sent.
 
 use std::collections::VecDeque;
 
@@ -6,17 +8,19 @@ use bytes::Bytes;
 use storage::{MemberId, Position};
 use tokio::sync::oneshot;
 
-/// The reads of one process.
+/// The linearizable reads of this member that wait for a ReadIndex response.
 #[derive(Debug)]
 pub(crate) struct PendingReads {
-    /// The member's id and its count of starts. With a question's number, they form a name that is never used again.
+    /// The prefix of this member's ReadIndex contexts: its id and the number of its starts. The request's number
+    /// follows, so no context is used twice, even after a restart.
     asker: Vec<u8>,
     asked: u64,
-    /// True from a question until its answer, or until it counts as lost.
+    /// True from sending a ReadIndex request until its response arrives, or until `ask_again` treats it as lost.
     in_flight: bool,
-    /// The waiting reads, each with the number of the last question that was asked before it arrived.
+    /// The waiting reads, each with the number of the last ReadIndex request that was sent before the read arrived.
+    /// Only the response to a later request may serve that read.
     waiting: VecDeque<(u64, oneshot::Sender<Position>)>,
-    /// The number of tags given to the questions of other members.
+    /// How many ReadIndex contexts `tag` has tagged. The count is also the value of the latest tag.
     tagged: u64,
 }
 
@@ -30,7 +34,8 @@ impl PendingReads {
         self.waiting.push_back((self.asked, reply));
     }
 
-    /// Begins a question and returns its name, if reads are waiting and no question is in flight.
+    /// Begins a ReadIndex request and returns its context. Returns `None` if no read waits, or if a request is already
+    /// in flight.
     pub(crate) fn question(&mut self) -> Option<Vec<u8>> {
         if self.in_flight || self.waiting.is_empty() {
             return None;
@@ -40,7 +45,8 @@ impl PendingReads {
         Some([&self.asker, &self.asked.to_be_bytes()[..]].concat())
     }
 
-    /// Allows a new question, because raft silently drops one while there is no leader. A late answer still counts.
+    /// Treats the ReadIndex request in flight as lost, so that `question` can begin another. raft-rs silently drops
+    /// such a request while there is no leader. A late response to the old request still serves its reads.
     pub(crate) fn ask_again(&mut self) {
         self.in_flight = false;
         self.waiting.retain(|(_, reply)| !reply.is_closed());
@@ -56,16 +62,18 @@ impl PendingReads {
         }
     }
 
-    /// Appends a unique tag to the name of another member's question.
+    /// Appends a unique tag to `name`, the context of a ReadIndex request that this leader has received.
     ///
-    /// A name may arrive twice, if a message is repeated or a directory was rolled back. Without the tag, an old
-    /// heartbeat answer with that name would also confirm the newer questions that are queued before it.
+    /// The same context may arrive twice, if a message is repeated or the sender's data directory was rolled back.
+    /// Without the tag, an old heartbeat response with that context would confirm the second request, and with it all
+    /// requests that are queued before it, although they are newer than that heartbeat.
     pub(crate) fn tag(&mut self, name: &mut Bytes) {
         self.tagged += 1;
         *name = [&name[..], &self.tagged.to_be_bytes()[..]].concat().into();
     }
 
-    /// Removes the tag, so that the answer has the name that the asker knows.
+    /// Removes the suffix that `tag` has appended to the ReadIndex context `name`. The response then carries the
+    /// context that the requesting member sent, by which that member recognises it.
     pub(crate) fn untag(name: &mut Bytes) {
         name.truncate(name.len().saturating_sub(size_of::<u64>()));
     }

@@ -1,6 +1,7 @@
 //! Raft's records, as the payloads of frames in a `LocalWal`.
 //!
-//! A frame is atomic and ends with the hard state. Nothing is truncated: a new entry replaces those from its index on.
+//! A frame is written atomically, and its last record is Raft's hard state. Conflicting entries are never truncated
+//! from the files. Instead, a later record with an entry at index N supersedes all earlier entries from N on.
 
 use bytes::Bytes;
 use raft::prelude::{Entry, EntryType};
@@ -12,11 +13,13 @@ use storage::{Digest, Error, Position};
 use crate::encoding::{decode, encode};
 use crate::table::MemberTable;
 
-/// The newest record format. A record's kind in the frame is the oldest format that can express the record.
+/// The newest record format that this release reads. Each record stores, as its `kind` in the frame, the oldest format
+/// that can express it.
 const FORMAT: u8 = 2;
 /// The bytes of frames that are read at once.
 const READ_BYTES: usize = 1 << 20;
-/// The space that stays free in the last file. A full log needs it to write the `Point` that lets it delete old files.
+/// The bytes that ordinary writes leave free in the last WAL segment. On a full disk, the log uses them to write the
+/// `Point` record without which it cannot delete old segments.
 const RESERVE_BYTES: usize = 4096;
 pub(crate) const LOCATION: &str = "the log of this member";
 
@@ -24,9 +27,11 @@ pub(crate) const LOCATION: &str = "the log of this member";
 pub(crate) enum RaftRecord {
     Entry(LogEntry),
     Hard(HardRecord),
-    /// The entries up to the point are trimmed. The later entries stay only if the flag is true.
+    /// Marks the entries up to the `LogPoint` as trimmed. The later entries are kept if the `bool` is true, and
+    /// discarded if it is false.
     Point(LogPoint, bool),
-    /// `true` marks the database file as wrong, and a later `false` clears the mark.
+    /// `true` records that the database file differs from the quorum's and must be replaced by a snapshot. A later
+    /// `false` clears that mark.
     Outvoted(bool),
 }
 
@@ -54,7 +59,8 @@ pub(crate) enum Reserve {
     Used,
 }
 
-/// An entry: a frame, a table of members, or nothing at the start of a term.
+/// A Raft log entry. Its content is a WAL frame of the keyspace, a table of members, or empty for the entry with which
+/// a new leader begins its term.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LogEntry {
     pub(crate) index: u64,
@@ -90,7 +96,8 @@ impl LogEntry {
     }
 }
 
-/// A table travels in the entry's context, so that raft's protobuf library parses no byte from outside.
+/// Puts a table of members into the `context` of a conf change entry, not into its `data`. raft-rs decodes `data` as
+/// protobuf, and its protobuf library must not parse bytes from the network.
 impl From<LogEntry> for Entry {
     fn from(LogEntry { index, term, is_table, content }: LogEntry) -> Entry {
         match is_table {
@@ -116,11 +123,12 @@ impl From<Entry> for LogEntry {
 #[derive(Debug)]
 pub(crate) struct WrittenFrame {
     pub(crate) position: Position,
-    /// For each record, the place of its entry's content in the files, if large values may be left there.
+    /// For each record of the frame, where its entry's content lies in the WAL segments. `None` if the record is no
+    /// entry, or if large values may not be left in the segment.
     pub(crate) contents: Vec<Option<FramePlace>>,
 }
 
-/// The files of the records.
+/// The WAL that stores Raft's records.
 #[derive(Debug)]
 pub(crate) struct RecordLog {
     pub(crate) log: LocalWal,
@@ -163,7 +171,8 @@ impl RecordLog {
         self.log.make_room(frame_bytes + RESERVE_BYTES, self.digest).map_err(plain_error)
     }
 
-    /// Calls `LocalWal::begin_anew`.
+    /// Continues a WAL that has lost frames in a new segment, with space for a frame of `frame_bytes`. Returns false if
+    /// that is not possible now. See `LocalWal::begin_anew`.
     pub(crate) fn begin_anew(&mut self, frame_bytes: usize) -> Result<bool, Error> {
         self.log.begin_anew(frame_bytes, self.digest)
     }
@@ -173,13 +182,15 @@ impl RecordLog {
         Ok(())
     }
 
-    /// True if at least one whole file precedes the frame at this position; `None` stands for the next frame.
+    /// True if the WAL still has a segment before the one that contains the frame at `frame_position`. `None` stands
+    /// for the next frame to be written.
     pub(crate) fn has_file_before(&self, frame_position: Option<Position>) -> bool {
         let start_of_its_file = self.log.digest_near(frame_position.unwrap_or(self.log.end()));
         start_of_its_file.is_some_and(|(start, _)| start > self.log.first())
     }
 
-    /// Calls `Wal::erase`.
+    /// Does one step of erasing the segments with frames below `below`. Returns true once no such segment is left. See
+    /// `Wal::erase`.
     pub(crate) fn erase(&mut self, below: Position) -> Result<bool, Error> {
         self.log.erase(below, self.digest)
     }

@@ -22,7 +22,9 @@ pub struct SharedLog {
 }
 
 impl SharedLog {
-    /// Converts an entry to a frame. A member table becomes a copy of its term's opening frame, which `apply` skips.
+    /// Converts a Raft entry to a WAL frame, stamped with the cluster id and the entry's index. An empty entry becomes
+    /// the frame without records that opens its term. A table of members becomes a copy of that frame, which `apply`
+    /// skips.
     fn frame(&self, entry: &LogEntry) -> Result<StoredFrame, Error> {
         let mut frame = match entry.is_table || entry.content.is_empty() {
             true => FrameBuffer::new(&FrameHeader::of_term(entry.term)),
@@ -51,12 +53,14 @@ impl Wal for SharedLog {
         self.store.committed().next()
     }
 
-    /// Always refuses. A member proposes its frames instead, so only a read-only keyspace calls this, without harm.
+    /// Always fails with `Full`. A running member proposes its frames to Raft instead. Only a read-only keyspace calls
+    /// `append`, and the failure does it no harm.
     fn append(&mut self, _: &mut FrameBuffer, _: Digest) -> Result<Position, AppendError> {
         Err(AppendError::Full)
     }
 
-    /// An entry's place is also its frame's, because the two differ only in the stamp and the checksums.
+    /// Returns where the content of the entry at `position` lies in Raft's WAL segments. That location is valid for the
+    /// frame too, because the frame differs from the content only in its stamp and checksums.
     fn place_of(&self, position: Position) -> Option<FramePlace> {
         self.store.content_location(position.0)
     }
@@ -65,7 +69,8 @@ impl Wal for SharedLog {
         self.store.read(from.0, self.end().0, max_bytes as u64)?.iter().map(|entry| self.frame(entry)).collect()
     }
 
-    /// Only records the flushed position. The Raft thread does the trimming, and keeps a tail for other members.
+    /// Deletes nothing, and only records that the entries below `below` are flushed. The Raft thread trims the log
+    /// later, and keeps some flushed entries for members that lag.
     fn trim(&mut self, below: Position) -> Result<bool, Error> {
         self.store.set_flushed(below.0.saturating_sub(1));
         Ok(false)

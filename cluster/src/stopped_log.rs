@@ -49,7 +49,8 @@ impl StoppedLog {
             is_only_voter &= table.voters().eq([id]);
             Ok(())
         };
-        // The database file proves the log committed up to its position.
+        // The database file contains only committed entries, so the log is committed at least up to the file's
+        // position.
         count_as_committed(member.position().0.min(last))?;
         let committed = member.apply(&mut log)?;
         count_as_committed(last)?;

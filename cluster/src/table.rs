@@ -41,7 +41,8 @@ pub struct Publication {
     pub name: String,
     /// Where clients reach it.
     pub client_urls: Vec<String>,
-    /// The random id of its directory. With another directory, the member has forgotten its votes.
+    /// The random id of the member's data directory. If the member later runs on a directory with another id, it has
+    /// lost the record of its Raft votes.
     pub directory: u64,
     /// Its [`LOG_VERSION`].
     pub log_version: u32,
@@ -58,7 +59,7 @@ pub enum MemberChange {
     Promote,
     /// Replaces its peer URLs.
     Move(Vec<String>),
-    /// Replaces its publication.
+    /// Replaces the facts that the member publishes about itself: name, client URLs, directory id and log version.
     Publish(Publication),
 }
 
@@ -77,7 +78,7 @@ pub enum ChangeRefusal {
     NoLearner,
     /// The learner has not caught up, or is silent.
     LearnerBehind,
-    /// Too few of the voters after the change were ever started.
+    /// After the change, too few of the voters would be members that have ever started.
     TooFewStarted,
     /// Voters that the change needs are silent.
     Unhealthy,
@@ -111,11 +112,12 @@ impl MemberTable {
         self.edition >= earlier.edition && !self.members.keys().any(|id| earlier.removed.contains(id))
     }
 
-    /// The table after a change.
+    /// Returns a new table in which `change` is applied to the member `id`, or the reason to refuse the change.
     pub(crate) fn changed(&self, id: MemberId, change: &MemberChange) -> Result<MemberTable, ChangeRefusal> {
         let mut next = MemberTable { edition: self.edition + 1, ..self.clone() };
         let mut row = match (next.members.remove(&id), change) {
-            // A repeated `Add` finds the member's row too, and keeps it.
+            // If an `Add` is repeated, the member already has a row. That row is kept, and the one in the `Add` is
+            // ignored.
             (Some(row), _) => row,
             (None, MemberChange::Add(row)) if id.0 != 0 && !self.removed.contains(&id) => row.clone(),
             (None, _) => return Err(ChangeRefusal::NotFound),
@@ -139,14 +141,17 @@ impl MemberTable {
         Ok(next)
     }
 
-    /// The table with the learner `new` instead of `old`. Raft allows that in one change: at most one voter is removed.
+    /// Returns a new table in which the learner `new` replaces the member `old` and has its peer URLs. Raft allows that
+    /// as a single membership change, because the set of voters changes by at most one.
     pub(crate) fn swapped(&self, old: MemberId, new: MemberId) -> Result<MemberTable, ChangeRefusal> {
         let row = self.members.get(&old).filter(|_| !self.members.contains_key(&new)).ok_or(ChangeRefusal::NotFound)?;
         let learner = MemberRow { peer_urls: row.peer_urls.clone(), is_learner: true, published: None };
         self.changed(old, &MemberChange::Remove)?.changed(new, &MemberChange::Add(learner))
     }
 
-    /// The table with `id` as its only member. Its edition is higher than any that the abandoned cluster can reach.
+    /// Builds the table for `--force-new-cluster`: `id` is the only voter, and all other members are removed.
+    /// `peer_urls` is used only if `id` has no row. The edition rises by 2^32, so that it stays above any edition that
+    /// the old cluster can reach.
     pub(crate) fn cut_down_to(&self, id: MemberId, peer_urls: &[String]) -> MemberTable {
         let mut next = MemberTable { edition: self.edition + (1 << 32), ..self.clone() };
         let of_flags = || MemberRow { peer_urls: peer_urls.to_vec(), ..MemberRow::default() };

@@ -27,15 +27,16 @@ impl Ticker {
         (self.last + self.period * stride).saturating_sub(self.clock.monotonic())
     }
 
-    /// The ticks that have passed, but no more than were planned. If this member hung, the missed ticks must not count
-    /// as silence of the others.
+    /// Consumes the ticks that have passed, and returns their number, capped at the planned `stride`. If this member
+    /// hung, Raft would otherwise take the missed ticks for a time in which the other members were silent.
     pub(crate) fn take_due(&mut self) -> u32 {
         let passed = self.passed();
         self.last += self.period * passed;
         passed.min(self.stride)
     }
 
-    /// Takes the ticks that have passed during the thread's sleep, except the last planned one, which may need the
+    /// Consumes the ticks that have passed so far in the Raft thread's sleep, for a caller that handles an input on its
+    /// own thread. Returns their number. The last planned tick is left to the Raft thread, because it may need the
     /// disk.
     pub(crate) fn take_early(&mut self) -> u32 {
         let early = self.passed().min(self.stride - 1);

@@ -5,7 +5,8 @@ use storage::MemberId;
 use crate::handle::ClusterHandle;
 use crate::node::{NodeInput, TransferEvent};
 
-/// A running snapshot transfer. All members keep the log from its start on; dropping it releases that pin.
+/// A running snapshot transfer. While it exists, all members keep the log entries from the position at which the
+/// transfer began. Dropping it without `finish` reports a failure, which releases those entries.
 #[derive(Debug)]
 pub struct StateTransfer {
     member: ClusterHandle,
@@ -14,7 +15,8 @@ pub struct StateTransfer {
 }
 
 impl ClusterHandle {
-    /// Announces that a snapshot at the committed position or a later one is about to be sent to a member.
+    /// Announces that the member `to` is about to get a snapshot, taken at the current commit index or later. The
+    /// returned guard keeps the log entries that `to` will need after the snapshot.
     pub async fn begin_transfer(&self, to: MemberId) -> StateTransfer {
         self.submit(NodeInput::Transfer(to, TransferEvent::Begun)).await;
         StateTransfer { member: self.clone(), to, end: TransferEvent::Failed }

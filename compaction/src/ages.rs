@@ -10,7 +10,8 @@ use storage_types::Revision;
 pub(crate) struct RevisionAges(VecDeque<(Duration, Revision)>);
 
 impl RevisionAges {
-    /// Records the current revision, and forgets the samples that no age up to `age_max` needs.
+    /// Records that the revision is `current` at `now`. Drops the samples that `reached_before` no longer needs for
+    /// ages up to `age_max`.
     pub(crate) fn sample(&mut self, now: Duration, current: Revision, age_max: Duration) {
         // While the store is idle, only the first and the latest sample of its revision are kept.
         if self.0.iter().rev().nth(1).is_some_and(|(_, revision)| *revision == current) {

@@ -1,6 +1,7 @@
 //! Tells a compactor whether a store is nearly full, and which revisions are too young to compact.
 //!
-//! The store's own compactor sets its pace by them, and spares the last second. `space.rs` decides when it compacts.
+//! An *early* compaction frees space before the retention has ended. The store's own compactor uses `is_near_limit` to
+//! set its pace, and `SparedRevisions` to keep the last second readable. `space.rs` decides when it compacts early.
 
 use std::time::Duration;
 

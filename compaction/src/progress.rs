@@ -11,13 +11,13 @@ pub struct Progress {
     pub proposals: u64,
     /// Proposals that failed.
     pub failures: u64,
-    /// The last proposal.
+    /// The revision of the last proposed compaction.
     pub proposed: Option<Revision>,
-    /// The last proposal that was applied. Older versions cannot be read.
+    /// The revision of the last compaction that succeeded. Older revisions cannot be read.
     pub accepted: Option<Revision>,
     /// The time from proposing `accepted` to its acceptance.
     pub accepted_after: Duration,
-    /// The last accepted proposal that is completely swept.
+    /// The revision of the last successful compaction whose sweep, the deletion of the old versions, is complete.
     pub swept: Option<Revision>,
     /// The time from accepting `swept` until its sweep was seen to be complete.
     pub swept_after: Duration,

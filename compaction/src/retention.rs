@@ -63,9 +63,10 @@ impl CompactionSchedule {
 
     /// Records the current revision. Returns the newest revision that is older than the retention, or 0.
     ///
-    /// `dated` is that revision according to the times that the store has recorded, which survive a restart. The result
-    /// is the higher of `dated` and what the samples show. The samples are needed because recorded times never
-    /// decrease: after one write under a clock that was ahead, all later revisions look too young.
+    /// `dated` is the newest expired revision according to the wall-clock times that the store has recorded, which
+    /// survive a restart. Under `Policy::Age`, the result is the higher of `dated` and the revision that this
+    /// schedule's own samples give. The samples are needed because recorded times never decrease: after one write under
+    /// a clock that was ahead, all later revisions look too young.
     pub fn expired(&mut self, now: Duration, current: Revision, dated: Option<Revision>) -> Revision {
         match self.policy {
             Policy::KeepAll => Revision(0),

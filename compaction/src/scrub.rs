@@ -21,7 +21,7 @@ const BYTES_PER_SECOND: u64 = 8 << 20;
 const REST: u32 = 3;
 
 impl Scrubbing {
-    /// The bytes of one step. A flush may wait for one step.
+    /// The bytes that a scrub reads in one step. A flush may have to wait until the running step ends.
     pub const STEP_BYTES: usize = 1 << 20;
 
     /// Schedules one scrub per `interval`. `now` may come from any monotonic clock.
@@ -39,7 +39,8 @@ impl Scrubbing {
         self.next = now + self.interval;
     }
 
-    /// The pause after a step that lasted `took` and read `bytes_read`.
+    /// Computes the pause after a scrub step that lasted `took` and read `bytes_read`. The pause keeps the scrub within
+    /// `BYTES_PER_SECOND`, and is at least `REST` times `took`.
     pub fn rest(took: Duration, bytes_read: u64) -> Duration {
         let at_that_speed = Duration::from_micros(bytes_read.saturating_mul(1_000_000) / BYTES_PER_SECOND);
         at_that_speed.saturating_sub(took).max(took * REST)

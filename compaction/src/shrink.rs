@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// The numbers for a decision; sizes in bytes.
+/// The measurements from which `Shrinking` decides to defragment or to flush. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sizes {
     /// The size of the file.
@@ -42,7 +42,8 @@ pub enum Proposal {
 /// defragmented for ever. After a failure, no defragmentation is proposed for ten minutes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Shrinking {
-    /// The estimated size after the last defragmentation.
+    /// The value of `Sizes::rewritten` just after the last defragmentation. Its difference from `left` is the error of
+    /// that estimate.
     estimate: u64,
     /// The real size after the last defragmentation.
     left: u64,
@@ -84,7 +85,8 @@ const TIMES_AS_LONG_AT_REST: u32 = 100;
 const CHECKS: u32 = 6;
 /// A run of checks has "few changes" while it has at most this many new revisions.
 const FEW_REVISIONS: i64 = 1000;
-/// A run with few changes also changes the size by at most this much. That detects a few large transactions.
+/// A run of checks has "few changes" only while the estimated size stays within this many bytes of its value at the
+/// run's start. So a few large transactions also end the run.
 const FEW_BYTES: u64 = 4 << 20;
 
 impl Shrinking {
@@ -124,8 +126,9 @@ impl Shrinking {
         self.next = now + PAUSE;
     }
 
-    /// Corrects the estimate `rewritten` by the last estimate's error. The correction shrinks with the data, but never
-    /// grows beyond that error.
+    /// Returns the file size to expect after a defragmentation: the estimate `rewritten`, corrected by the error of the
+    /// estimate at the last defragmentation. If the data has shrunk since then, the correction shrinks in proportion.
+    /// If the data has grown, the correction stays the same.
     fn expected(&self, rewritten: u64) -> u64 {
         let share = |difference: u64| {
             let share = u128::from(difference) * u128::from(rewritten.min(self.estimate));
@@ -137,7 +140,8 @@ impl Shrinking {
     }
 }
 
-/// Counts a check, or restarts the run if more than `revisions` or `bytes` changed. Returns the length of the run.
+/// Adds one check to the run `since`, and returns the run's number of checks. The run restarts at 0 if, since its
+/// start, the revision has risen by more than `revisions` or the estimated size has changed by more than `bytes`.
 fn check(since: &mut Option<Since>, sizes: &Sizes, revisions: i64, bytes: u64) -> u32 {
     let Sizes { revision, rewritten, .. } = *sizes;
     let begun = since.get_or_insert(Since { checks: 0, revision, rewritten });

@@ -12,7 +12,8 @@ use crate::history::{KeptHistoryRule, Shortfall};
 /// An early compaction frees at least `1 / GAIN_SHARE_MIN` of the data limit.
 const GAIN_SHARE_MIN: u64 = 256;
 
-/// Unflushed changes are flushed before kept history is dropped if they exceed `1 / FLUSHED_SHARE` of the slack.
+/// If a put lacks space only by the estimate for unflushed changes, and that estimate exceeds `1 / FLUSHED_SHARE` of
+/// `Deficit::slack`, the store flushes instead of dropping kept history.
 const FLUSHED_SHARE: u64 = 4;
 /// How long puts wait for a list, a watch or a backup that still needs the revisions to be compacted.
 const READER_GRACE: Duration = Duration::from_secs(3);
@@ -54,7 +55,8 @@ impl Deficit {
     pub fn remedy(&self) -> Option<Remedy> {
         let yieldable = self.history.yieldable();
         if self.counted() == 0 {
-            // Flushing ever smaller memtables would make many puts wait, and only postpone dropping kept history.
+            // The put lacks space only by the estimate for unflushed changes. If that estimate is small, drop kept
+            // history at once. Flushing ever smaller memtables would make many puts wait, and only postpone the drop.
             let is_nearly_counted = self.unflushed <= self.slack / FLUSHED_SHARE && self.pending.is_none();
             return Some(if is_nearly_counted && self.lacking <= yieldable {
                 Remedy::DropKeptHistory
@@ -73,8 +75,10 @@ impl Deficit {
         (self.remedy() == Some(Remedy::DropKeptHistory)).then_some(Shortfall { lacking, slack: self.slack })
     }
 
-    /// The bytes that an early compaction must free. They include the unfilled reserves, which compacted versions fill
-    /// first. There is a minimum, because tiny gains would compact the clients' revisions again and again.
+    /// Returns the bytes that an early compaction must free for the put. They include the unfilled part of kept
+    /// history's reserves, because compacted versions fill that part before they free any space. The result is at least
+    /// `1 / GAIN_SHARE_MIN` of `limit`, or the store would compact again and again for tiny gains, each time taking
+    /// revisions from its clients.
     pub fn gain_needed(&self) -> u64 {
         let lacking = self.counted().saturating_sub(self.history.yieldable());
         lacking.saturating_add(self.history.unfilled_reserves()).max(self.limit / GAIN_SHARE_MIN).max(1)
@@ -90,16 +94,17 @@ impl Deficit {
 pub struct EarlyTarget {
     /// The lowest revision that frees [`Deficit::gain_needed`].
     pub needed: Revision,
-    /// The lowest revision that frees the slack too.
+    /// The lowest revision that frees `Deficit::slack` in addition.
     pub wanted: Revision,
     /// The newest revision that is old enough, by [`SparedRevisions`](crate::SparedRevisions).
     pub aged: Revision,
 }
 
 impl EarlyTarget {
-    /// The revision to compact to, or `None` if the puts must wait. The compaction passes a reader only as far as
-    /// `needed`, and only once the puts have `waited` for the grace period. `oldest_read` returns the lowest revision,
-    /// at or above its argument, that a reader needs.
+    /// Chooses the revision for an early compaction; `None` if the puts must keep waiting. The result is at least
+    /// `needed`, and at most `wanted` and `aged`. It spares the revisions that a list, a watch or a backup still reads.
+    /// Once the puts have `waited` for `READER_GRACE`, readers below `needed` are no longer spared. `oldest_read`
+    /// returns the lowest revision, at or above its argument, that a reader needs.
     pub fn choose(&self, waited: Duration, oldest_read: impl Fn(Revision) -> Option<Revision>) -> Option<Revision> {
         let spared_from = if waited < READER_GRACE { Revision(0) } else { self.needed };
         let target = self.wanted.min(self.aged).min(oldest_read(spared_from).unwrap_or(self.wanted));
@@ -121,7 +126,8 @@ pub struct CopySpace {
 }
 
 impl CopySpace {
-    /// True if the file must be defragmented now: that frees `gain_min`, and the copy may not fit after the next flush.
+    /// True if the database file must be defragmented now: its copy still fits on the volume, but may not fit after the
+    /// next flush, and the defragmentation frees at least `gain_min` bytes.
     pub fn is_last_chance(&self, gain_min: u64) -> bool {
         (self.copy..self.copy.saturating_add(self.flush)).contains(&self.free)
             && self.file >= self.copy.saturating_add(gain_min)

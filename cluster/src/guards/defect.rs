@@ -45,21 +45,25 @@ impl Defect {
         }
     }
 
-    /// The defect that caused a keyspace's error, given a readable log; `None` if there is no automatic remedy.
+    /// Classifies an `error` of the keyspace of a member whose Raft log is readable. Returns `None` if the error has no
+    /// automatic remedy.
     pub fn of_keyspace(error: &Error) -> Option<Defect> {
         match error {
             Error::Corrupt { .. } => Some(Defect::CorruptFile),
-            // The file may be another store's, so it is not overwritten.
+            // The database file does not match the log, and may belong to another store. `CorruptFile` would let a
+            // snapshot overwrite it, so the member rejoins under a new id instead.
             Error::WalMismatch { .. } => Some(Defect::Unusable),
             _ => None,
         }
     }
 }
 
-/// Bans a member from voting again if its log is lost or contradicted. Errors: `Io`, `NoSpace`.
+/// Writes a `StartBan` into `dir` if `departure` shows that the member's Raft log is lost, or contradicts the
+/// cluster's. The ban keeps the member from voting again after a restart. Errors: `Io`, `NoSpace`.
 ///
-/// A directory that no quorum has accepted gets no ban for a lost log, because it has lost nothing. The other members
-/// refuse it anyway, and it may simply have been restored before them.
+/// A lost log causes no ban if the table of members lacks this directory's id. No quorum has accepted such a directory,
+/// so it has lost nothing. The other members refuse it anyway, and it may simply have been restored from a snapshot
+/// before they were.
 pub fn store_departure(
     departure: &Departure,
     own: &PeerGreeting,
@@ -102,8 +106,9 @@ pub fn keep_outvoted(
     Ok(folder)
 }
 
-/// Copies the member's files to a folder in `diverged/` that is named after the log and its last entry. So a log is
-/// copied only once, whichever guard asks first, and an earlier log's folder is never mistaken for its copy.
+/// Copies the member's files to a folder in `diverged/`, and returns that folder. Its name contains the log id `log`,
+/// and the term and index of the entry `last`. So the same log is copied only once, even if two checks ask for it, and
+/// the folder of an earlier log is never mistaken for this copy.
 pub(super) fn keep_files(fs: &dyn FileSystem, dir: &Path, log: WalId, last: &LogPoint) -> Result<PathBuf, Error> {
     let name = format!("term-{}-entry-{}-log-{log}", last.term, last.index);
     DivergedFiles::of(fs, dir).keep(&name).map_err(|error| {

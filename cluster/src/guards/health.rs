@@ -17,13 +17,14 @@ use super::reluctant::ReluctantMembers;
 use crate::handle::ClusterHandle;
 use crate::table::MemberTable;
 
-/// A member is stalled if it takes more than this many election timeouts to apply what a quorum has applied. A slow
-/// flush delays a healthy member too, so one timeout is too short where the cause is unknown.
+/// A member is stalled if it needs this many election timeouts to apply what a quorum has already applied. One timeout
+/// would be too short: the cause of the lag is unknown, and a slow flush delays a healthy member too.
 const CATCH_UP_ELECTIONS: u32 = 5;
 /// The election timeouts between two attempts to transfer the leadership away from a leader that a quorum cannot call.
 /// Each attempt delays writes.
 const TRANSFER_ELECTIONS: u32 = 30;
-/// The election timeouts between two such attempts of a reluctant leader.
+/// The election timeouts between two attempts of a reluctant leader to transfer the leadership. A reluctant member is
+/// one that has `--avoid-leadership` or is stopping.
 const GIVE_WAY_ELECTIONS: u32 = 5;
 
 /// Why a member is out of service.
@@ -32,8 +33,8 @@ pub enum Stall {
     /// Its volume has no space for the log, or for a flush.
     #[error("the volume of this member is full; free space on it or enlarge it")]
     VolumeFull,
-    /// It does not apply what the others have committed, or has lost its directory. Older members cannot decode a third
-    /// variant.
+    /// The member does not apply what the others have committed, or has lost its data directory. Both causes share this
+    /// variant, because members of older releases could not decode a third one.
     #[error("this member does not keep up with the others; check its disk, CPU and link")]
     NoProgress,
 }
@@ -60,7 +61,7 @@ pub struct MemberHealth {
     pub stall: Option<Stall>,
     /// True if it knows a leader.
     pub has_leader: bool,
-    /// False if a quorum cannot call it.
+    /// True if a quorum of the members can open connections to this member.
     pub is_callable: bool,
 }
 
@@ -88,7 +89,8 @@ impl MemberHealth {
 /// The outcome of the last probe of another member.
 #[derive(Clone, Copy, Debug)]
 pub enum PeerHealth {
-    /// The member has not answered yet, or it takes part only over connections that it opens itself.
+    /// The member's health is unknown: it has not answered a probe yet, or it cannot be probed because it takes part
+    /// only over connections that it opens itself.
     Unknown,
     /// The member has not answered for a while.
     Absent,
@@ -126,15 +128,18 @@ pub enum HealthAction {
     ShedLog,
     /// Transfer the leadership, because this member is stalled.
     StepDown,
-    /// Step down in favour of this reluctant member, because no other member is fit to lead.
+    /// Transfer the leadership from this stalled leader to the given member. That member avoids the leadership, but no
+    /// other is fit to lead.
     StepDownTo(MemberId),
-    /// Transfer the leadership to this member, because a quorum cannot call the leader, as lease renewals require.
+    /// Transfer the leadership to the given member, because a quorum cannot open connections to the current leader.
+    /// Members need such a connection to renew leases.
     TransferTo(MemberId),
-    /// Transfer the leadership to this member, because the leader is reluctant.
+    /// Transfer the leadership to the given member, because the current leader avoids the leadership.
     GiveWayTo(MemberId),
     /// Clear the NOSPACE alarm of a removed member.
     ClearAlarm(MemberId),
-    /// Clear the NOSPACE that an absent member has raised itself. If the quota is reached, the next put raises it again.
+    /// Clear the NOSPACE alarm that the given member raised by itself, now that it no longer answers. An operator's
+    /// alarm stays. If the cause was the quota, the next put raises the alarm again.
     ClearShortage(MemberId),
 }
 
@@ -148,7 +153,8 @@ pub struct HealthRules {
     is_volume_needed: bool,
     /// The position that the successor of a reluctant leader must have applied, and the deadline for that.
     give_way_at: Option<(Position, Duration)>,
-    /// The earliest times at which an action, or a transfer, is repeated while its cause lasts.
+    /// The earliest time at which an action is repeated while its cause lasts. `next_transfer` is the same limit for
+    /// leadership transfers.
     next_repeat: Duration,
     next_transfer: Duration,
 }
@@ -201,7 +207,9 @@ impl HealthRules {
         }
     }
 
-    /// Gives way only once the successor has caught up. Its health is not enough: a lagging member serves for a while.
+    /// Returns the action that transfers the leadership from a reluctant leader to `successor`, once `successor` has
+    /// applied what this leader had applied at an earlier call. Good health alone does not show that, because a lagging
+    /// member keeps serving for a while.
     fn give_way(
         &mut self,
         now: Duration,
@@ -229,7 +237,8 @@ impl HealthRules {
             return Some(Stall::VolumeFull);
         }
 
-        // Lag counts only under a leader, and each new leader restarts the timer. Without one, clients get "no leader".
+        // Lag counts as a stall only while this member knows a leader. Without a leader, its clients already get the
+        // error "no leader". Each change of term or leader restarts the timer.
         let is_new_standing = std::mem::replace(&mut self.standing, table.standing) != table.standing;
         let is_lacked = |theirs: &Position| table.standing.leader.is_some() && *theirs > own.applied;
         let pending = self.behind.take().filter(|(theirs, _)| is_lacked(theirs));
@@ -251,8 +260,9 @@ impl HealthTable<'_> {
         alarms.map(|alarm| (alarm.member, are_sticky || keyspace.replica().is_alarm_asked_for(alarm))).collect()
     }
 
-    /// True if every other voter serves. This member must know a leader, unless its volume is full: the files that the
-    /// caller wants to delete may be what fills it.
+    /// True if every other voter serves clients, and this member knows a leader. The caller checks this before it
+    /// deletes the files that a rejoin has replaced. A member with a full volume need not know a leader, because those
+    /// files may be what fills the volume.
     pub fn do_others_serve(&self) -> bool {
         let serves = |id| id == self.id || self.health_of(id).is_some_and(|health| health.serves());
         (self.own.has_leader || self.own.free_space == FreeSpace::None) && self.members.voters().all(serves)
@@ -283,13 +293,16 @@ impl HealthTable<'_> {
         self.members.voters().filter_map(of_other).filter(is_of_quorum).max()
     }
 
-    /// True if the members with free space are no quorum without this voter. A silent member counts as having none.
+    /// True if `voter` is a voter, and the other voters that have enough free space are no quorum without it. A member
+    /// whose health is unknown counts as having no space.
     fn is_volume_needed(&self, voter: MemberId) -> bool {
         let has_space = |id| self.health_of(id).is_some_and(|health| health.free_space == FreeSpace::Enough);
         self.members.voters().any(|id| id == voter) && !self.members.majority(|id| id != voter && has_space(id))
     }
 
-    /// Clears the NOSPACE alarms of members that are gone. Any other member clears its own when it has space again.
+    /// Returns the actions that clear the NOSPACE alarms of removed members and of absent ones. An absent member's
+    /// alarm stays if only an operator may clear it, or if the quorum needs that member's volume. Any other member
+    /// clears its own alarm when it has space again.
     fn needless_alarms(&self) -> impl Iterator<Item = HealthAction> {
         self.alarms.iter().filter_map(|(&id, &needs_operator)| match self.peers.get(&id) {
             _ if self.members.removed.contains(&id) => Some(HealthAction::ClearAlarm(id)),
@@ -300,7 +313,8 @@ impl HealthTable<'_> {
         })
     }
 
-    /// The best other voter that serves, and that a quorum can call.
+    /// Chooses the next leader among the other voters that serve clients and accept connections from a quorum. It
+    /// prefers a voter that does not avoid the leadership, and then the one that has applied the most.
     fn callable_successor(&self) -> Option<MemberId> {
         let candidates = self.members.voters().filter(|id| *id != self.id);
         let fit =

@@ -3,14 +3,16 @@
 //! Ids alone prove nothing. A second installation with the same flags has the same cluster id and member ids, and an
 //! address may pass to any server. The token, the member name and the random id of the directory tell them apart.
 //!
-//! The token comes from `--initial-cluster-token`, and is not stored. Members that can call each other do not compare
-//! it. A member that cannot be called must have the receiver's token, unless one of the two has the default token.
+//! The token comes from `--initial-cluster-token`, and is not stored. Members that can open connections to each other
+//! do not compare tokens. A member that accepts no connections must have the token of the member that it calls, unless
+//! one of the two has the default token.
 //!
 //! A refusal stops a member only if it comes from the member that was called, on that member's published directory.
 //! `BothRemoved` lacks that proof, so it counts only from a quorum, or from the only other voter.
 //!
-//! If a sole voter is called by a member with a later table, the voter runs on a disk from before the cluster grew. Two
-//! callers are exempt from this rule: one with another token, and one from before `--force-new-cluster`.
+//! If the only voter of a cluster is called by a member with a later table of members, the voter must be running on a
+//! copy of its disk from before the cluster grew. Two kinds of caller do not prove that: one with another token, and
+//! one that `--force-new-cluster` has removed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,7 +23,8 @@ use storage::MemberId;
 use crate::node::Departure;
 use crate::table::MemberTable;
 
-/// A member may be restarted without its original flags. So a default token or name never proves a mismatch.
+/// etcd's default for `--initial-cluster-token`. A member may be restarted without its original flags, so a default
+/// token or name never proves that two servers belong to different clusters.
 const DEFAULT_TOKEN: &str = "etcd-cluster";
 const DEFAULT_NAME: &str = "default";
 
@@ -37,13 +40,15 @@ pub struct PeerGreeting {
     pub to: MemberId,
     /// The random id of the sender's directory.
     pub directory: u64,
-    /// The edition of the sender's table. A lagging member accepts a leader that it does not know if this is newer.
+    /// The edition of the sender's table of members. A receiver accepts a sender that is missing from its own table if
+    /// this edition is higher, so that a lagging member can follow a leader that joined recently.
     pub edition: u64,
     /// The sender's peer URLs in that table.
     pub peer_urls: Vec<String>,
     /// The sender's clock.
     pub wall_ms: u64,
-    /// `None` until [`addressed`](Self::addressed) sets it.
+    /// The sender's token, and the member that it expects to reach. `None` until [`addressed`](Self::addressed) sets
+    /// it.
     #[serde(skip)]
     pub claim: Option<Claim>,
     /// A random number that identifies the sender's process, if it is a running member.
@@ -93,14 +98,17 @@ pub enum PeerRefusal {
     /// The sender has run on another directory before.
     #[error("this member has run on another data directory before")]
     OtherDirectory,
-    /// The sender was removed, and so was the member that it calls. The sender cannot check this answer against a
-    /// directory id, and a server of an earlier installation would give it too. Only a sender with a claim gets it.
+    /// The sender was removed, and so was the member that it calls; another member answers at that address. The sender
+    /// cannot verify this refusal by a directory id, and a server of an earlier installation would give it too. Only a
+    /// sender whose greeting has a `claim` gets this refusal.
     #[error("it says that this member was removed, and it is not the member that was there")]
     BothRemoved,
-    /// Another process answers at the sender's peer URLs. Only a sender with an incarnation gets this or `Vacant`.
+    /// Another process answers at the sender's peer URLs, so the sender may be a copy of that member. `Duplicate` and
+    /// `Vacant` are sent only to a sender whose greeting has an `incarnation`.
     #[error("another server answers at this member's peer URLs; if this one is a copy, stop it")]
     Duplicate,
-    /// The receiver has the token and the name of the member that the sender calls, and waits for a member entry.
+    /// The receiver has the token and the name of the member that the sender calls, but no usable data. It waits to get
+    /// a member id from the cluster.
     #[error("the server there has no usable data, and waits to join the cluster")]
     Vacant,
 }
@@ -114,12 +122,15 @@ pub struct ServerIdentity {
     pub name: String,
 }
 
-/// Whether a calling member of a running cluster means this server, which lacks that cluster's data.
+/// Whether a member of a running cluster that calls this server really wants to reach it, judged by token and name. It
+/// applies to a server that has none of that cluster's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kinship {
-    /// The caller means this server. A store that this server has just created gives way to the cluster.
+    /// Token and name match, so this server is the member that the caller expects. If this server has just created a
+    /// store, it gives that store up in favour of the cluster.
     Own,
-    /// The caller may mean this server. That prevents a bootstrap, but does not stop a running server.
+    /// Token and name neither prove nor rule out that this server is the expected member. The call prevents a
+    /// bootstrap, but does not stop a running server.
     Unsure,
     /// The caller means another server, whose address has passed to this one. The call is ignored.
     Foreign,
@@ -138,7 +149,8 @@ pub enum Reception {
 }
 
 impl PeerGreeting {
-    /// This member's greeting for another member of its table.
+    /// Builds the greeting for a call to the member `to`. It adds `token` and, from `table`, the edition, this member's
+    /// peer URLs, and the name and directory id that `to` has published.
     #[must_use]
     pub fn addressed(&self, to: MemberId, table: &MemberTable, token: &str) -> PeerGreeting {
         let expected =
@@ -153,7 +165,9 @@ impl PeerGreeting {
         }
     }
 
-    /// Why this member refuses a caller that claims to be a member. Its earlier calls named `heard_directory`.
+    /// Returns why this member refuses `caller`, which claims to be a member; `None` if it accepts the call.
+    /// `heard_directory` is the directory id from the caller's earlier calls. It is used if `table` has none for the
+    /// caller.
     pub fn refusal_of(
         &self,
         caller: &PeerGreeting,
@@ -164,7 +178,8 @@ impl PeerGreeting {
             return Some(PeerRefusal::OtherCluster);
         }
 
-        // The refusals below can stop the caller. So only the member that was called, or its successor, gives them.
+        // The refusals below can make the caller shut down. So this member gives them only if it is the member that the
+        // caller wanted, or if that member was removed and this one now answers at its address.
         let is_meant =
             caller.to == self.from && caller.expected().is_none_or(|meant| meant.directory == self.directory);
         if !is_meant && !table.removed.contains(&caller.to) {
@@ -182,8 +197,9 @@ impl PeerGreeting {
         (!is_meant || !is_known || caller.from == self.from).then_some(PeerRefusal::Stranger)
     }
 
-    /// True if this member is the only voter, and the caller comes from a later table. Only this member could have made
-    /// that table, so its directory is an old copy.
+    /// True if this member is the only voter in `table`, and `caller` is a member of the same cluster with a later
+    /// table. Only this member could have committed that later table, so it must be running on an old copy of its data
+    /// directory.
     pub fn is_outgrown_by(&self, caller: &PeerGreeting, identity: &ServerIdentity, table: &MemberTable) -> bool {
         let has_directory = caller.expected().is_some_and(|meant| meant.directory == self.directory);
         let is_meant = (has_directory || identity.kinship(caller) == Kinship::Own) && !identity.is_drill(caller);
@@ -197,7 +213,8 @@ impl PeerGreeting {
         table.published(self.from).is_some_and(|own| own.directory == self.directory)
     }
 
-    /// The departure that another member's refusal causes; `None` if this member goes on in spite of it.
+    /// Returns the reason for which this member must stop after another member has answered with `refusal`; `None` if
+    /// this member keeps running.
     pub fn departure_after(&self, refusal: PeerRefusal, table: &MemberTable) -> Option<Departure> {
         match refusal {
             PeerRefusal::Removed => Some(Departure::Removed),
@@ -211,10 +228,11 @@ impl PeerGreeting {
         }
     }
 
-    /// The departure that the others' refusals cause for a running member; `None` while a quorum accepts the member.
+    /// Returns the reason for which this running member must stop, given each member's answer to its last probe in
+    /// `reception`. Returns `None` if no refusal stops it, or if a quorum accepts it.
     ///
-    /// A quorum protects the member only if it `has_had_leader`. Members that return after a `--force-new-cluster`
-    /// elsewhere accept each other, and must not elect a second leader.
+    /// Acceptance by a quorum overrides the refusals only if `has_had_leader` is true. After a `--force-new-cluster` on
+    /// another member, the old members accept each other when they restart, and must not elect a second leader.
     pub fn expulsion(
         &self,
         table: &MemberTable,
@@ -238,9 +256,10 @@ impl PeerGreeting {
         })
     }
 
-    /// Adds to `before` the members that claim that this one was removed, while a quorum still works with it. Their
-    /// refusals no longer count. Otherwise, one member that was forced by mistake would stop the others at their
-    /// restart.
+    /// Returns the members whose refusals this member ignores; `before` is the previous result. A member enters the set
+    /// if it answers `Removed` while this member has a leader and a quorum accepts it. A member leaves the set once it
+    /// accepts this one. Without the set, one member that got `--force-new-cluster` by mistake would stop the others at
+    /// their next restart.
     pub fn overruled(
         &self,
         before: &BTreeSet<MemberId>,
@@ -268,7 +287,8 @@ impl PeerGreeting {
 }
 
 impl ServerIdentity {
-    /// How a caller is related to this server, which lacks the data of the caller's cluster.
+    /// Compares the token of `caller`, and the name that it expects, with this server's flags. Returns whether this
+    /// server, which has no data of the caller's cluster, is the member that `caller` wants to reach.
     pub fn kinship(&self, caller: &PeerGreeting) -> Kinship {
         let compare = |told: Option<&str>, own: &str, default: &str| match told {
             Some(told) if told == own => Kinship::Own,
@@ -291,26 +311,30 @@ impl ServerIdentity {
         caller.token().is_some_and(|token| token != self.token && token != DEFAULT_TOKEN)
     }
 
-    /// Why this member refuses a caller that is not a member: a server that looks for its member entry, or `resize`.
+    /// Returns `OtherCluster` if `caller` sends a token that differs from this server's. This check is for callers that
+    /// are not members: a server that asks for its member id, or the command `resize`.
     pub fn refusal_of_outsider(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
         caller.token().is_some_and(|token| token != self.token).then_some(PeerRefusal::OtherCluster)
     }
 
-    /// Why this member refuses to send messages over a connection that the caller has opened. Such a caller has not
-    /// been reached at its member's peer URLs, so with another token it is a clone.
+    /// Checks a `caller` that asks to receive its Raft messages over a connection that it has opened itself. Returns
+    /// `OtherCluster` if the two tokens differ and neither is the default. Such a caller has not been reached at its
+    /// member's peer URLs, so another token is taken to mean that it runs on a copy of that member's data.
     pub fn refusal_of_collector(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
         (self.is_drill(caller) && self.token != DEFAULT_TOKEN).then_some(PeerRefusal::OtherCluster)
     }
 
-    /// True if neither this server's name nor its peer URLs are those of the directory's member. A default name proves
-    /// nothing.
+    /// True if this server's name and `peer_urls` both differ from those that `table` has for `owner`, the member whose
+    /// data directory it has opened. The directory is then probably a copy. Always false if this server has the default
+    /// name, or if `table` has only one member.
     pub fn is_unlike(&self, peer_urls: &[String], owner: MemberId, table: &MemberTable) -> bool {
         let has_other_name = table.published(owner).is_some_and(|published| published.name != self.name);
         let has_other_urls = table.members.get(&owner).is_some_and(|row| row.peer_urls != peer_urls);
         has_other_name && has_other_urls && self.name != DEFAULT_NAME && table.members.len() > 1
     }
 
-    /// Checks that this server may replace the member `old`, in a cluster with this token.
+    /// Checks that this server may replace the member `old`: it must have the cluster's `token`, and the name that
+    /// `old` has published in `table`, if any.
     pub fn check_succeeds(&self, old: MemberId, table: &MemberTable, token: &str) -> Result<(), Mismatch> {
         match table.published(old) {
             _ if self.token != token => Err(Mismatch::Token),
@@ -319,7 +343,9 @@ impl ServerIdentity {
         }
     }
 
-    /// The name of the member that owns this directory, if the flags describe a different member of the same table.
+    /// Detects a server that was started on another member's data directory. `owner` is the member that the directory
+    /// belongs to. Returns the name of `owner` if this server has another name, and its name or `peer_urls` belong to
+    /// another member in `table`.
     pub fn other_owner<'a>(&self, peer_urls: &[String], owner: MemberId, table: &'a MemberTable) -> Option<&'a str> {
         let owner_name = &table.published(owner).filter(|published| published.name != self.name)?.name;
         let is_this_server = |id: &MemberId| {

@@ -1,8 +1,9 @@
 //! Replaces a member's files by a snapshot. If the snapshot lacks their writes, they are copied to `diverged/` first.
 //!
-//! A snapshot with a later term at an earlier position proves that the member's log is wrong. The sender's list of
-//! terms reveals more such cases. But a list that 0.5.0 stored may have gaps, so the list alone never bans a member
-//! from voting.
+//! If a snapshot has a later term than the member's last committed entry, but no higher index, the member's log has
+//! diverged. The sender also lists where each term ends in its log, which reveals more divergences. But a list that
+//! release 0.5.0 stored may have gaps. So the list only causes the copy to `diverged/`, and never bans a member from
+//! voting.
 
 use std::path::Path;
 
@@ -33,7 +34,9 @@ pub struct SnapshotReceiver<'a> {
 }
 
 impl SnapshotReceiver<'_> {
-    /// True if the snapshot at `point` is usable. Errors: the member has diverged, which is recorded for later starts.
+    /// Returns true if this member can install the snapshot at `point`. If `terms`, the sender's list of terms, shows
+    /// that the snapshot lacks writes of this member, the member's files are first copied to `diverged/`. Errors: the
+    /// member's log has diverged, which a `StartBan` records for later starts; those of the files.
     pub fn accepts(self, point: &LogPoint, terms: &TermEnds) -> Result<bool, Departure> {
         let SnapshotReceiver { id, directory, store, fs, dir } = self;
         if !directory.is_member() {

@@ -6,7 +6,8 @@ use storage::MemberId;
 
 use crate::table::MemberTable;
 
-/// A permitted member leaves within this many election timeouts. After that, the leader sees it as silent.
+/// A member that has got a permit to resync leaves service within this many election timeouts. After that, the leader
+/// sees the member as silent, which by itself prevents a second permit.
 const LEAVING_ELECTIONS: u32 = 5;
 
 /// Permits members to leave service for a snapshot transfer, one at a time. Only the leader uses it.
@@ -31,7 +32,9 @@ pub struct LeaveRequest {
 }
 
 impl LeavePermits {
-    /// Grants the request if the other voters are all healthy and form a quorum, and no recent permit is still open.
+    /// Returns true if the member `request.from` may leave service. For that, the other voters must all be healthy and
+    /// form a quorum. Also, `LEAVING_ELECTIONS` election timeouts must have passed since the last permit, and since the
+    /// first request of this term.
     pub fn grant(&mut self, request: LeaveRequest, table: &MemberTable, is_healthy: impl Fn(MemberId) -> bool) -> bool {
         let leaving_until = request.now + LEAVING_ELECTIONS * request.election;
         if self.term != request.term {

@@ -1,7 +1,8 @@
 //! Chooses which members to ask for a lease renewal.
 //!
-//! A member learns of a new leader only after its vote is on the disk, and a renewal must not wait for that. So it asks
-//! the member that renewed last. If that one refuses or is slow, it asks all members, again and again. Only a leader renews.
+//! Only the leader renews leases. A member learns of a new leader only after its vote is on the disk, and a renewal
+//! must not wait for that. So the member first asks the member that performed the last renewal. If that one refuses or
+//! is slow, it asks all voters repeatedly.
 //!
 //! Without a quorum, thousands of renewals wait at once. So the pause before a member is asked again doubles with each
 //! of its refusals, from one heartbeat up to half an election timeout. A new leader is asked without a pause.
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use storage::MemberId;
 
-/// For this many heartbeats, only the first member is asked.
+/// For this many heartbeat intervals, a search asks only the member `first`, unless that member refuses sooner.
 const HEAD_START: u32 = 2;
 
 /// The search for a member that performs one renewal. Times count from the start of the search.
@@ -37,7 +38,8 @@ impl RenewerSearch {
         RenewerSearch { heartbeat, pause_max: election / 2, due, pauses: BTreeMap::new() }
     }
 
-    /// The members to ask now. Call this after each `record_` method, and at `next_due`.
+    /// Returns the members to ask at `now`, and treats their answers as pending. Call this after each `record_` method,
+    /// and at the time that `next_due` returns.
     pub fn take_due(&mut self, now: Duration) -> Vec<MemberId> {
         let asked = self.due.iter().filter(|(_, at)| **at <= now).map(|(id, _)| *id).collect();
         self.due.retain(|_, at| *at > now);

@@ -45,8 +45,10 @@ impl Verdict {
         }
     }
 
-    /// Checks the verdict again just before the member acts. `Outvoted` becomes `Undecided` if the newest table differs
-    /// from `asked`. The old quorum may include a removed voter, and without it the others can send no snapshot.
+    /// Checks the verdict again just before the member acts on it. `asked` is the table of members with which the
+    /// states were compared. `Outvoted` becomes `Undecided` if the newest table in `store` differs from `asked`. The
+    /// quorum that outvoted this member may include a voter that was removed since, and without that voter the others
+    /// can send no snapshot.
     #[must_use]
     pub fn now(self, asked: &MemberTable, store: &RaftStore) -> Verdict {
         if self == Verdict::Outvoted && store.newest_table() != *asked { Verdict::Undecided } else { self }

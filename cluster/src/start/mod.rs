@@ -21,7 +21,7 @@ pub struct StartFlags {
     pub must_exist: bool,
     /// `--initial-cluster` names only other members.
     pub is_unlisted: bool,
-    /// `--initial-cluster` names several peers, but the flags make no cluster of them.
+    /// True if `--initial-cluster` names several peers, but the other flags would make this server run without them.
     pub has_stray_peers: bool,
     /// `--adopt-etcd-data`.
     pub adopts: bool,
@@ -47,7 +47,8 @@ pub struct MemberFlags {
 }
 
 impl MemberFlags {
-    /// True if other members could replace this directory. A directory of etcd is adopted or refused instead.
+    /// True if the flags let this server discard `dir` and get its data from the other members through `--rejoin`.
+    /// False if `dir` has etcd's folder: such a directory is migrated or refused instead.
     pub fn can_replace(self, dir: &DirState) -> bool {
         self.rejoins && self.lists_several && self.lists_itself && dir.etcd == EtcdFolder::Missing
     }
@@ -64,13 +65,15 @@ pub struct StartFacts {
     pub defect: Option<Defect>,
     /// `--wal-dir` contains the WAL of an etcd.
     pub has_etcd_wal: bool,
-    /// From `CheckFormerStore`: the directory has remains of a store, or the bucket has its backup.
+    /// Set by the step `CheckFormerStore`: the directory has remains of an earlier store, or the backup bucket has a
+    /// backup of one.
     pub has_former_store: bool,
-    /// From `Replace` or `FindMemberEntry`: a table of members has an entry for this directory.
+    /// Set by the step `Replace` or `FindMemberEntry`: a member entry was found for this directory. That is the cluster
+    /// id, the member id and the table of members with which the directory is to start.
     pub has_member_entry: bool,
-    /// From `CheckForce`: no earlier start has already applied `--force-new-cluster`.
+    /// Set by the step `CheckForce`: `--force-new-cluster` is given, and no earlier start has already applied it.
     pub may_force: bool,
-    /// From `OpenWal`.
+    /// Set by the step `OpenWal`: what the locked directory contains.
     pub log: Option<LogState>,
 }
 
@@ -81,7 +84,7 @@ pub enum LogState {
     New,
     /// It has the data of a single node.
     Single,
-    /// It is a member's, and its log continues the database file.
+    /// The directory is a member's, and its Raft log has all entries after the position of the database file.
     Whole,
     /// It is a member's, and its database file is missing or older than the log's first entry.
     Gap,
@@ -117,17 +120,18 @@ pub enum StartStep {
     Restore,
     /// Search the directory for remains of a store, and the bucket for its backup.
     CheckFormerStore,
-    /// Ask the cluster for a new member entry, then set the unusable files aside.
+    /// Ask the cluster for a new member id in place of this server's old one, then set the unusable files aside.
     Replace,
-    /// Ask the other servers for a member entry for this empty directory.
+    /// Ask the other servers for the cluster id, member id and table of members that this empty directory is to use.
     FindMemberEntry,
-    /// Move the files of a flat directory into `member/`.
+    /// Move a store's files from the top level of the data directory into its subfolder `member/`.
     Nest,
     /// Turn a member's directory into a single node's.
     LeaveCluster,
     /// Serve as a single node. This is a last step.
     ServeAlone,
-    /// Listen briefly for calls from a cluster that expects a member at these peer URLs.
+    /// Before bootstrapping a cluster of one, listen briefly on the peer URLs. A call there may show that an existing
+    /// cluster expects this server as its member.
     AwaitCallers,
     /// Lock the directory, and open Raft's log.
     OpenWal,
@@ -140,19 +144,19 @@ pub enum StartStep {
 /// A step that prepares a locked directory for Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogStep {
-    /// Refuse a database file that lacks a value file.
+    /// Refuse to start if a value file that the database file refers to is missing.
     CheckValueFiles,
     /// Check whether an earlier start has already applied `--force-new-cluster`.
     CheckForce,
     /// Refuse `--force-new-cluster` while a quorum answers. Otherwise, cancel a pending resync of the database file.
     CheckQuorumIsLost,
-    /// Copy the files of an outvoted member to `diverged/`, and delete its database file.
+    /// Copy the files of a member whose state differs from the quorum's to `diverged/`, and delete its database file.
     KeepOutvoted,
     /// Fetch a snapshot from another member.
     Resync,
     /// Make a cluster of one from a single node.
     Convert,
-    /// Take over the member entry that `--rejoin` has found.
+    /// Become a member with the cluster id, member id and table of members that `--rejoin` has found.
     TakeMemberEntry,
     /// Join a running cluster.
     Join,
@@ -160,7 +164,7 @@ pub enum LogStep {
     Bootstrap,
     /// Begin Raft's log at the position of the database file.
     StartLog,
-    /// Remove all other members.
+    /// Apply `--force-new-cluster`: remove all other members.
     Force,
     /// Let a later `--force-new-cluster` take effect again.
     RearmForce,
@@ -181,7 +185,7 @@ pub enum StartRefusal {
     RestoreOfMember,
     /// The flags of a member are invalid.
     InvalidMemberFlags,
-    /// The directory is empty, and the flags say that it has data.
+    /// The directory is empty, but `--initial-cluster-state=existing` says that this single node already has data.
     NothingExists,
     /// The directory is empty, and `--initial-cluster` names only other members.
     Unlisted,
@@ -273,7 +277,8 @@ impl Start<'_> {
         }
     }
 
-    /// True if the directory has no data, and the flags name no source of it.
+    /// True if the server would create an empty store: the directory has no data, and no flag tells the server to join
+    /// a cluster, to rejoin one or to restore a backup.
     fn begins_empty(&self) -> bool {
         let rejoins = self.flags.member.is_some_and(|member| member.rejoins && member.lists_several);
         self.dir.is_new() && !self.flags.must_exist && !self.flags.restores && !rejoins
@@ -291,7 +296,8 @@ impl Start<'_> {
         }
     }
 
-    /// Refuses a new directory with stray peers. Each listed server would create its own store, empty or restored.
+    /// Refuses a directory without data if `--initial-cluster` names several peers that this server would run without.
+    /// Otherwise, each listed server would create a separate store, empty or restored, instead of one cluster.
     fn member_list(&self) -> Decision {
         let lacks_data = self.dir.is_new() || self.dir.contents == Contents::Filling;
         let joins = self.is_member() && self.flags.must_exist;
@@ -348,7 +354,8 @@ impl Start<'_> {
     fn member(&self) -> Result<StartStep, StartRefusal> {
         let member = self.flags.member.ok_or(StartRefusal::InvalidMemberFlags)?;
 
-        // An initial member with other members in `--initial-cluster` asks them, instead of waiting for their calls.
+        // Only a server that would bootstrap a cluster of one waits for calls from an existing cluster. If
+        // `--initial-cluster` lists other members, the server asks them instead.
         let bootstraps_alone = self.dir.is_new() && !self.flags.must_exist && !member.rejoins && !member.lists_several;
         let awaits_callers = bootstraps_alone && self.is_ahead(StartStep::AwaitCallers);
         Ok(if awaits_callers { StartStep::AwaitCallers } else { StartStep::OpenWal })

@@ -1,12 +1,14 @@
 //! Finds the key or prefix that has the most bytes of kept history.
 //!
-//! If no key or prefix has 6 % of the bytes, their parent folder loses its oldest versions.
+//! That range loses its oldest versions first when space is needed. A *folder* is a key prefix that ends with `/`. If
+//! no key or prefix within a folder has 1/16 of all bytes, the whole folder is chosen.
 
 /// A key or a folder can be evicted by itself if it has at least `1 / BUSY_SHARE` of the bytes.
 const BUSY_SHARE: u64 = 16;
-/// Each eviction leaves a gap, and a flush compares each key with every gap. So from this many gaps on, only ranges
-/// with `1 / WIDE_SHARE` of the bytes are evicted, and their gap replaces the gaps inside them. From twice as many gaps
-/// on, all keys lose kept history alike.
+/// The number of gaps from which evictions get coarser. Each eviction leaves a gap: a key range whose kept history
+/// begins later than that of the other keys. A flush compares each key with every gap, so gaps must stay few. From this
+/// many gaps on, only ranges with at least `1 / WIDE_SHARE` of the bytes are evicted, and their gap replaces the gaps
+/// inside them. From twice as many on, all keys lose kept history alike.
 const EVICTED_GAPS_MANY: usize = 32;
 const WIDE_SHARE: u64 = 2;
 /// One step drops at most `1 / STEP_SHARE` of a range's kept history. After that, another range may be the busiest.
@@ -37,8 +39,9 @@ pub struct BusyRange {
 }
 
 impl BusyRange {
-    /// The bytes that this range loses next, if `wanted` of `all` bytes must be dropped. That is more than one step if
-    /// the other ranges cannot free the remainder, because each further step would count the kept history again.
+    /// Returns how many bytes of kept history to drop from this range, if `wanted` of `all` bytes must be dropped in
+    /// total. That is normally at most `step_bytes`. If the other ranges are too small to free the remainder, this
+    /// range loses the difference at once, because each further step would have to count the kept history again.
     pub fn loss(&self, wanted: u64, all: u64) -> u64 {
         let of_others = all.saturating_sub(self.step_bytes * STEP_SHARE);
         wanted.min(self.step_bytes).max(wanted.saturating_sub(of_others))
@@ -102,7 +105,8 @@ impl<'a> NameGroup<'a> {
         self.prefix.len() > folder.prefix.len() && self.prefix.ends_with(b"/")
     }
 
-    /// Splits the group by longer prefixes. `more` gets a name without the prefix, and returns how many bytes to add.
+    /// Splits the group into subgroups with longer prefixes. `more` gets the part of a name after this group's prefix,
+    /// and returns how many of its bytes extend the prefix.
     fn children(self, more: fn(&[u8]) -> usize) -> impl Iterator<Item = NameGroup<'a>> {
         let len = self.prefix.len();
         let longer = move |named: &NamedBytes<'a>| named.name.split_at(len + more(named.name.split_at(len).1)).0;

@@ -56,10 +56,11 @@ impl std::iter::Sum for KeptBytes {
 pub enum LossCause {
     /// The kept history exceeded `HistoryPolicy::bytes_max`.
     Limit,
-    /// A write needed its space.
+    /// A write was waiting for space, and dropping kept history freed it.
     WaitingWrite,
     /// A client's compaction erased the kept history below its revision. An apiserver's routine compaction does not.
     Compaction,
-    /// Too many ranges were forgotten, so two of them were merged into the range of their common prefix.
+    /// The store had too many forgotten key ranges, so it merged two of them into the range of their common prefix. The
+    /// other keys with that prefix lost their kept history too.
     Join,
 }

@@ -6,8 +6,8 @@
 //! The reserve is `min(32 MiB, data limit ÷ 64, kept history's limit ÷ 8)`. A revision is dropped whole, so one large
 //! deletion can reach into the reserve.
 //!
-//! Deleted pods could crowd out all replaced versions. So replaced versions may keep 12.5 % of kept history's limit,
-//! and only a waiting put takes space from that share.
+//! The last versions of deleted pods could crowd out all replaced versions. So enforcing kept history's limit never
+//! reduces the replaced versions below 12.5 % of that limit. Only a put that waits for space can reduce them further.
 
 use std::time::Duration;
 
@@ -24,14 +24,16 @@ const AGE_STEP_MAX: Duration = Duration::from_secs(300);
 /// Each reserve is `1 / RESERVE_SHARE` of the data limit, up to a maximum.
 const RESERVE_SHARE: u64 = 64;
 const RESERVE_BYTES_MAX: u64 = 32 << 20;
-/// Deletions cannot push the replaced versions below `1 / REPLACED_SHARE` of the limit. Under Kubernetes, most kept
-/// history is deleted pods. Without this share, no old version would remain to compare a changed object with.
+/// Enforcing kept history's limit leaves the replaced versions `1 / REPLACED_SHARE` of that limit, and drops deleted
+/// keys instead. Under Kubernetes, most kept history is deleted pods. Without this share, no old version would remain
+/// to compare a changed object with.
 const REPLACED_SHARE: u64 = 8;
 /// A drop that enforces the limit frees an extra `1 / SLACK_SHARE` of the limit, because each drop costs a commit.
 const SLACK_SHARE: u64 = 8;
 const SLACK_SHARE_OF_DELETIONS: u64 = 32;
 
-/// The limit for kept history unless one is set. `compressed` is the size of the current values, if compression is on.
+/// Computes the default limit for kept history, in bytes. `compressed` is the stored size of the current values, or
+/// `None` if compression is off.
 pub fn default_limit(data_limit: u64, compressed: Option<u64>) -> u64 {
     let unused = compressed.map_or(0, |current| (data_limit - data_limit / FREE_SHARE).saturating_sub(current));
     unused.max(data_limit / LIMIT_SHARE)
@@ -82,7 +84,7 @@ impl KeptHistoryRule {
         self.above_reserve(OldVersions::Replaced) + self.above_reserve(OldVersions::Deleted)
     }
 
-    /// The shortfall that drops everything but the reserves.
+    /// Builds a `Shortfall` for all kept history above the reserves, so that `demand` asks to drop all of it.
     pub fn all_above_reserves(&self) -> Shortfall {
         Shortfall { lacking: self.yieldable(), slack: 0 }
     }

@@ -8,28 +8,32 @@ use std::sync::Arc;
 pub enum Fate {
     /// The version stays as kept history.
     Kept,
-    /// Its key, revision and version triple stay, and its value does not.
+    /// The version's key, `create_revision`, `mod_revision` and `version` stay, and its value is removed.
     KeptWithoutValue,
-    /// Nothing stays. If an older version of the key stays, so does this one, without its value. Otherwise a read at
-    /// its revision would find that older version.
+    /// The version is deleted. The exception is a key of which an older version stays: this version then stays too,
+    /// without its value, because a read at its revision would otherwise return the older version.
     Dropped,
 }
 
-/// A pure function of one version. Reads of kept history and the sweep both ask it, and must get the same answer.
+/// Decides whether a compacted version stays as kept history. The answer must depend only on the arguments, because
+/// reads of kept history and the sweep both ask the rule, and must agree.
 pub trait VersionRule: Debug + Send + Sync {
     /// Identifies the rule. Rules that decide differently have different ids, and no id is 0. When the id changes, the
     /// sweep reads all kept history again.
     fn id(&self) -> u64;
 
-    /// Rebuilds the rule that had `id`. After a restart with other settings, it applies until the next compaction.
+    /// Rebuilds the earlier rule whose id is `id`. After a restart with other settings, the store keeps using that
+    /// earlier rule until the next compaction.
     fn earlier(&self, id: u64) -> Arc<dyn VersionRule>;
 
-    /// The fate of an old put. `is_encrypted_later` says that a later version of its key is encrypted.
+    /// Decides what stays of a compacted put of `value` to `key`. `is_encrypted_later` is true if a later version of
+    /// `key` is encrypted.
     fn fate(&self, key: &[u8], value: &[u8], is_encrypted_later: bool) -> Fate;
 
     /// True for a value that is encrypted.
     fn is_encrypted(&self, value: &[u8]) -> bool;
 
-    /// True for a value that the rule does not recognise. Reads of kept history would be incomplete without it.
+    /// True if the rule does not recognise the format of `value`, such as a value that is no Kubernetes object. If such
+    /// a value is dropped, readers of kept history are told that their result is incomplete.
     fn is_foreign(&self, value: &[u8]) -> bool;
 }
