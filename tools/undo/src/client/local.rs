@@ -19,7 +19,8 @@ use super::ApiClient;
 use crate::pb::history_server::HistoryServer;
 
 impl ApiClient {
-    /// A client that only reads. `options` are those of the keyspace.
+    /// Builds an in-process client that serves only the History API of `keyspace`, so it cannot write. `options` must
+    /// be those with which `keyspace` was opened.
     pub fn of_keyspace(keyspace: Keyspace, options: &Options) -> ApiClient {
         let tokens = TokenSettings { jwt: None, ttl: Duration::ZERO };
         let node = Node::Single(Arc::new(SingleNode::new(keyspace.clone(), tokens, cluster::MemberRow::default())));

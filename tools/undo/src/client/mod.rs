@@ -36,14 +36,16 @@ type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, 
 type Replies<R> = BoxStream<'static, Result<R, Status>>;
 
 const TXN: &str = "/etcdserverpb.KV/Txn";
-/// The logins that one call may cause. Each change of users or roles ends a signed token, also a new one.
+/// The most logins that one call may cause. Each change of users or roles invalidates signed tokens, even one that was
+/// just issued, so one login may not be enough.
 const LOGINS_MAX: usize = 3;
-/// The reads that are under way at the same time.
+/// The most reads that run concurrently.
 pub(crate) const READS_AT_ONCE: usize = 16;
 /// The most versions that one call of a backward walk asks for.
 const PAGE_VERSIONS_MAX: u64 = 256;
 
-/// Up to this many revisions, passing their changes is cheaper than passing the keys of a large store.
+/// For a span of fewer revisions than this, the server is asked to scan in revision order (`in_order`). That is cheaper
+/// than scanning the keys of a large store.
 const IN_ORDER_REVISIONS_MAX: i64 = 20_000;
 
 /// Why a request has no answer. It prints as one escaped line.
@@ -110,7 +112,7 @@ pub(crate) fn changes_request(keys: &pb::Keys, from: i64, upto: i64) -> pb::Vers
     pb::VersionsRequest { keys: Some(keys.clone()), from, upto, in_order, marks_corrupt: true, ..Default::default() }
 }
 
-/// `None` if the user lacks the permission.
+/// Turns a "permission denied" error in `answer` into `Ok(None)`.
 pub(crate) fn if_permitted<T>(answer: Result<T, Status>) -> Result<Option<T>, Status> {
     match answer {
         Err(refusal) if status::denies_permission(&refusal) => Ok(None),
@@ -118,17 +120,20 @@ pub(crate) fn if_permitted<T>(answer: Result<T, Status>) -> Result<Option<T>, St
     }
 }
 
-/// The calls of one user. A stream that is dropped before its end is reset, and after many resets HTTP/2 closes the
-/// connection: a call that is made for each key reads its answer to the end.
+/// A gRPC client that makes the calls of one user.
+///
+/// Code that makes one call per key must read each response stream to its end. A stream that is dropped earlier is
+/// reset, and after many resets HTTP/2 closes the connection.
 pub struct ApiClient {
     transport: Transport,
     pub token: Option<AsciiMetadataValue>,
-    /// Name and password, for the time when the token has ended.
+    /// The user's name and password, kept to log in again when the token is no longer valid.
     login: Option<AuthenticateRequest>,
     /// Replaces `token` after another login.
     renewed: Mutex<Option<AsciiMetadataValue>>,
     reply_bytes_max: usize,
-    /// The last revision that is read from a backup, and so has none of the server's gaps.
+    /// For a `Splice` client, the last revision that is read from the backup. Gaps in the server's history do not apply
+    /// up to there.
     pub(crate) backup_end: Option<i64>,
     /// The etcd that gets the transactions, if the server is its replica.
     source: Option<Box<ApiClient>>,
@@ -152,7 +157,7 @@ impl ApiClient {
         }
     }
 
-    /// Later calls fail at a longer message, without receiving it.
+    /// Makes later calls fail if a response message is longer than `bytes_max`, without receiving that message.
     pub fn limit_replies(&mut self, bytes_max: usize) {
         self.reply_bytes_max = bytes_max;
     }
@@ -187,9 +192,11 @@ impl ApiClient {
         Ok(grpc.server_streaming(request, PathAndQuery::from_static(path), EtcdCodec::default()).await?.into_inner())
     }
 
-    /// A call that is refused for its token has had no effect, so it is repeated after a login.
+    /// Sends `message` with the user's token. If the token is refused, logs in again and repeats the call. That is
+    /// safe, because the refused call has had no effect.
     ///
-    /// `read` is part of each attempt: at a TLS port that also serves HTTP, etcd sends its refusal in the trailers.
+    /// `read` consumes the response within each attempt, because at a TLS port that also serves HTTP, etcd sends its
+    /// error in the trailers.
     async fn send_as_user<Q, R, T, F>(
         &self,
         path: &'static str,
@@ -225,13 +232,14 @@ impl ApiClient {
             request.metadata_mut().insert("token", token);
         }
         if self.source.is_some() {
-            // Without this, a replica that has lost its source would answer with what it has.
+            // Without this header, a replica that has lost its connection to its source etcd would serve stale data.
             request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
         }
         request
     }
 
-    /// Fails with the refusal, unless another login may help. `logins` counts those of one call.
+    /// Logs in again if `refusal` asks for that, and otherwise fails with `refusal`. It also fails without a stored
+    /// password, and once `logins`, the count for the current call, has reached `LOGINS_MAX`.
     async fn log_in_again(&self, refusal: Status, logins: &mut usize) -> Result<(), Status> {
         if !status::asks_for_login(&refusal) || *logins >= LOGINS_MAX {
             return Err(refusal);
@@ -295,7 +303,7 @@ impl ApiClient {
         let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
         let mut responses = grpc.streaming(request, path, EtcdCodec::default()).await?.into_inner();
 
-        // A void token cancels the watch, not the call.
+        // An invalid token does not fail the gRPC call. It cancels the watch, so check the first response.
         let first: WatchResponse = responses.message().await?.ok_or_else(status::stopped)?;
         match watch_refusal(&first) {
             Some(refusal) => Err(refusal),
@@ -303,7 +311,7 @@ impl ApiClient {
         }
     }
 
-    /// A transaction that the server logs as part of an undo to this revision.
+    /// Sends `txn` with the undo header, so that the server logs it as part of an undo to the revision `to`.
     pub(crate) async fn undo(&self, txn: TxnRequest, to: i64) -> Result<TxnResponse, Status> {
         let mut headers = MetadataMap::new();
         headers.insert(UNDO_HEADER, to.into());
@@ -314,7 +322,8 @@ impl ApiClient {
         self.call("/sternpost.v1.History/Resolve", request).await
     }
 
-    /// Refuses a revision whose state a replica has missed. 0 is the newest.
+    /// Fails if `revision` lies in a hole: a range of revisions that a replica has missed. 0 means the newest revision,
+    /// and always passes.
     pub async fn check_outside_holes(&self, revision: i64) -> Result<(), Status> {
         if revision <= 0 {
             return Ok(());
@@ -329,12 +338,14 @@ impl ApiClient {
         self.stream("/sternpost.v1.History/Versions", request).await.map(ChangeReader::new)
     }
 
-    /// The changes between two revisions, both included. A corrupt version is marked.
+    /// Streams the changes of `keys` in the revisions `from..=upto`. A corrupt version is marked instead of failing the
+    /// call.
     pub async fn changes(&self, keys: &pb::Keys, from: i64, upto: i64) -> Result<ChangeReader, Status> {
         self.versions(changes_request(keys, from, upto)).await
     }
 
-    /// The changes of a key up to a revision, newest first.
+    /// Returns a reader of the changes of `key`, newest first, from the revision `upto` backwards. 0 means the newest
+    /// revision.
     pub(crate) fn back_from(&self, key: Bytes, upto: i64) -> BackwardWalk<'_> {
         let request = pb::VersionsRequest {
             keys: Some(one_key(key)),
@@ -376,7 +387,7 @@ impl ApiClient {
         self.versions(pb::VersionsRequest { deletions_only: true, ..changes_request(keys, from, upto) }).await
     }
 
-    /// The oldest retained revision, for a caller who may read this key.
+    /// Returns the oldest retained revision. The request names `key`, so the caller needs the permission to read it.
     pub(crate) async fn floor_of(&self, key: &Bytes) -> Result<i64, Status> {
         let request = pb::ResolveRequest { keys: Some(one_key(key.clone())), ..Default::default() };
         Ok(self.resolve(request).await?.floor.unwrap_or_default().revision)
@@ -407,7 +418,8 @@ impl ApiClient {
         }
     }
 
-    /// What `read` makes of each key at its revision; an empty value stands for one that is missing or forbidden.
+    /// Fetches each key of `keys` at the revision paired with it, and returns the results of `read` in the same order.
+    /// `read` gets a default `KeyValue` for a key that is missing, or that the user may not read.
     pub(crate) async fn read_each<T>(&self, keys: &[(Bytes, i64)], read: fn(&KeyValue) -> T) -> Result<Vec<T>, Status> {
         let mut all = Vec::new();
         for some in keys.chunks(READS_AT_ONCE) {
@@ -435,14 +447,15 @@ fn watch_refusal(response: &WatchResponse) -> Option<Status> {
     known.into_iter().find(|error| status::refused_watch(*error) == response.cancel_reason).map(status::refused)
 }
 
-/// On the wire a unary call is a stream of one message.
+/// Reads the response and the trailers of a unary call, which on the wire is a stream of one message.
 async fn only_reply<R>(mut replies: Streaming<R>) -> Result<R, Status> {
     let reply = replies.message().await?;
     replies.trailers().await?;
     reply.ok_or_else(status::stopped)
 }
 
-/// Reads a key's changes in whole pages of growing size, so that it can be dropped at any point.
+/// Reads a key's changes, newest first, in pages of growing size. Each page is read to its end, so dropping the walk
+/// between two changes resets no HTTP/2 stream.
 pub(crate) struct BackwardWalk<'a> {
     client: &'a ApiClient,
     /// `None` after the last page.

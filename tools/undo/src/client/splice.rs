@@ -1,13 +1,14 @@
-//! A client that takes the past from a backup and the present from a server, so that commands and plans need not know.
+//! An `ApiClient` that reads old revisions from a backup and the rest from a server. Callers see one history.
 //!
-//! Revisions up to the backup's end are the backup's. Later ones, the present and all writes are the server's.
+//! The backup answers for revisions up to its end. The server answers for later ones and the present, and gets all
+//! writes.
 //!
 //! `undo --to`, `show --at` and `diff` download the last full snapshot before their moment, and the incremental backups
 //! up to that moment. `history` and `--since` also download all later ones. `history` without `--since` begins at the
 //! newest timeline's oldest full snapshot after its last hole.
 //!
-//! A snapshot takes the place of a backup. If it is of another life of the store, its revisions mean nothing to the
-//! server. Then one state of it stands as revision 1, at which every store is empty.
+//! A snapshot file can be used in place of a backup. If its revisions are numbered differently from the server's, it is
+//! *foreign*. One state of it is then presented as revision 1, which is free because every store is empty there.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -39,30 +40,35 @@ pub struct Splice {
     past: ApiClient,
     /// The backup's last revision, and its time.
     end: pb::Moment,
-    /// The only revision of `past` that is read, if that has another numbering than the server.
+    /// Set if `past` numbers its revisions differently from the server. It is the only revision of `past` that is read.
     foreign: Option<i64>,
     live: ApiClient,
-    /// The revision that was last reported as the present. A store that was restored may be below the backup's end.
+    /// The server's current revision, as `resolve` last reported it. Reads at this revision go to the server even if it
+    /// is not above `end`, which happens after a restore.
     now: AtomicI64,
-    /// A span of time counts back from here, as it did for the download.
+    /// The Unix time from which a relative time such as `10m` counts back. The download of the backup used the same
+    /// one.
     begun_ms: u64,
 }
 
 impl Splice {
-    /// The moment at which a joined client has a foreign state.
+    /// The moment at which a client from `with_foreign_state` shows the keys of the foreign snapshot.
     pub const FOREIGN: pb::Moment = pb::Moment { revision: 1, time_ms: 0 };
 
     pub fn client(past: ApiClient, end: pb::Moment, live: ApiClient, begun_ms: u64) -> ApiClient {
         Splice { past, end, foreign: None, live, now: AtomicI64::new(0), begun_ms }.into_client()
     }
 
-    /// Puts the keys that `past` has at a revision before the server's history. The server must be above `FOREIGN`.
+    /// Builds a client that shows the keys of `past` at `revision` as revision 1, before the history of `live`. The
+    /// server's revision must be above that of `FOREIGN`.
     pub fn with_foreign_state(past: ApiClient, revision: i64, live: ApiClient, begun_ms: u64) -> ApiClient {
         let end = Splice::FOREIGN;
         Splice { past, end, foreign: Some(revision), live, now: AtomicI64::new(0), begun_ms }.into_client()
     }
 
-    /// False if one of these keys shows that the server has not been where `past` is at `end`.
+    /// Checks that the history of `live` continues that of `past`, which ends at the revision `end`. Returns false if a
+    /// live key claims a creation or a version up to `end` that `past` does not have. Only those of `keys` that pass
+    /// `is_in_past` are compared.
     pub async fn continues(
         past: &ApiClient,
         end: i64,
@@ -116,7 +122,8 @@ impl Splice {
         if self.is_live(revision) { &self.live } else { &self.past }
     }
 
-    /// The keys at one revision.
+    /// Streams the keys at `request.revision`, from the backup or the server. Keys of a foreign snapshot get revision
+    /// 1.
     async fn state(&self, request: pb::RangeRequest) -> Result<Changes, Status> {
         let Some(revision) = self.foreign.filter(|_| !self.is_live(request.revision)) else {
             return changes(self.source(request.revision), RANGE, request).await;
@@ -189,7 +196,7 @@ impl Splice {
             parts.push(state.map_ok(|created| pb::Change { moment: Some(Splice::FOREIGN), ..created }).boxed());
         }
         if reaches_present {
-            // From the server's oldest retained revision, whatever that is.
+            // Start no earlier than the server's oldest retained revision, even if that leaves a gap after the backup.
             let first = request.from.max(end + 1);
             let present = self.live.resolve(pb::ResolveRequest::default()).await?;
             let from = first.max(present.quiet_floor.or(present.floor).unwrap_or_default().revision);

@@ -14,7 +14,7 @@ impl ApiClient {
     }
 }
 
-/// The object of `top -o json`.
+/// Builds the JSON object that `top -o json` prints.
 pub fn top_json(table: &pb::TopResponse) -> Value {
     let largest = table.largest.iter();
     let largest = largest

@@ -9,7 +9,7 @@ use crate::pb::Moment;
 pub use crate::pb::resolve_request::When;
 use text::duration;
 
-/// The spellings, for help and errors.
+/// The accepted forms of a point in time, for help texts and error messages.
 pub const FORMS: &str = "now; a revision; 90s, 1.5h, 2h30m, 1w or 10 minutes [ago]; 10:05[:30]; today or yesterday [10:05]; \
     2026-12-24 [10:05]; RFC 3339. A zone may follow a time or a date: UTC, +02:00, Europe/Berlin";
 
@@ -17,8 +17,9 @@ pub fn parse(text: &str) -> Result<When, String> {
     parse_at(text, &ZonedDateTime::now()).ok_or_else(|| format!("not one of: {FORMS}"))
 }
 
-/// True for a time without a day whose next occurrence is nearer than the last one, which `parse` takes.
-/// The usual cause is another zone: at 08:30 UTC, `10:05` from a clock in Berlin would go back 22 hours.
+/// True if `text` is a time of day without a date, and its last occurrence is over 12 hours before `now`. `parse` takes
+/// that last occurrence, although the next one is nearer. The usual cause is a clock in another zone: at 08:30 UTC,
+/// `10:05` from a clock in Berlin would go back 22 hours.
 pub fn has_doubtful_day(text: &str, now: &ZonedDateTime) -> bool {
     const HALF_DAY_MS: u64 = 12 * 3_600_000;
     let Some(When::TimeMs(taken_ms)) = parse_at(text, now) else { return false };
@@ -43,12 +44,12 @@ fn parse_at(text: &str, now: &ZonedDateTime) -> Option<When> {
     Some(When::TimeMs(time.as_millisecond().try_into().unwrap_or(0)))
 }
 
-/// `full` puts a space before the offset.
+/// Removes the space before a UTC offset, so that the output of `full` can be parsed again.
 fn with_close_offset(text: &str) -> String {
     text.replace(" +", "+").replace(" -", "-")
 }
 
-/// A time that ends with its zone. The space before an offset, `z` or `[name]` may be missing.
+/// Parses a time that ends with its zone. The space before an offset, `z` or `[name]` may be missing.
 fn in_named_zone(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
     [' ', '[', '+', '-', 'z'].into_iter().find_map(|mark| {
         let (time, name) = text.split_at_checked(text.rfind(mark)?)?;
@@ -59,18 +60,18 @@ fn in_named_zone(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
 }
 
 fn zone(name: &str) -> Option<TimeZone> {
-    // In `UTC+2` people mean an offset, and POSIX the opposite one.
+    // Read `UTC+2` as the offset +02:00, as people mean it. POSIX would read it as -02:00.
     let offset = name.strip_prefix("utc").or_else(|| name.strip_prefix("gmt")).unwrap_or(name);
     match offset.as_bytes() {
         [] | [b'z'] if !name.is_empty() => Some(TimeZone::UTC),
         [b'+' | b'-', _] => Offset::from_hours(offset.parse().ok()?).ok().map(TimeZone::fixed),
         [b'+' | b'-', ..] => DateTimeParser::new().parse_time_zone(offset).ok(),
-        // Abbreviations such as `CET` and `EST` name different offsets for different people.
+        // Accept only names such as `Europe/Berlin`. Abbreviations such as `CET` and `EST` are ambiguous.
         _ => name.contains('/').then(|| TimeZone::get(name).ok())?,
     }
 }
 
-/// A time in the zone of `now`.
+/// Parses a time in the zone of `now`. A time of day without a date means its last occurrence.
 fn local(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
     let zoned = |civil: DateTime| Some(civil.to_zoned_datetime(now.time_zone().clone()).ok()?.timestamp());
     let today = |time| zoned(now.date().to_datetime(time));
@@ -83,7 +84,8 @@ fn local(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
     }
     match clock(text) {
         Some(time) => today(time).filter(|today| *today <= now.timestamp()).or_else(|| yesterday(time)),
-        // The parser would drop a zone in brackets that is not known, and an offset that disagrees with the zone.
+        // Refuse a zone in brackets, and an offset that disagrees with the zone of `now`. The `DateTime` parser would
+        // silently ignore both.
         None => {
             let text = with_close_offset(text);
             let time = zoned(text.parse().ok().filter(|_| !text.contains('['))?)?;
@@ -96,7 +98,7 @@ fn clock(text: &str) -> Option<Time> {
     Time::strptime("%H:%M:%S", text).or_else(|_| Time::strptime("%H:%M", text)).ok()
 }
 
-/// A time in the notation of strftime; `None` if it is not known.
+/// Formats `time_ms` in the system's zone with the strftime pattern `format`. `None` if it is 0 (unknown) or too large.
 pub fn spelt(time_ms: u64, format: &str) -> Option<String> {
     let time = Timestamp::from_millisecond(time_ms.try_into().ok().filter(|ms| *ms > 0)?).ok()?;
     Some(time.to_zoned_datetime(TimeZone::system()).strftime(format).to_string())

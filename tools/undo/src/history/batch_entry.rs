@@ -13,7 +13,7 @@ use super::series::{WritePatterns, patterns};
 use crate::client::detached;
 use crate::{ChangeStory, KeySelection, KubeRegistry, pb};
 
-/// What a change does to its key. An object counts as deleted from the mark of its deletion on.
+/// What a change does to its key. Setting an object's `deletionTimestamp` already counts as its deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum WriteKind {
     Creation,
@@ -21,14 +21,14 @@ pub(super) enum WriteKind {
     Deletion,
 }
 
-/// What a batch needs of one change. What is only compared is a hash.
+/// The facts about one change that batching needs. Facts that are only compared for equality are stored as hashes.
 #[derive(Clone, Debug)]
 pub struct BatchEntry {
     pub key: Bytes,
     pub moment: pb::Moment,
     /// The change as its listing prints it.
     pub text: String,
-    /// The holder of a lease wrote it, or the lease has ended. It is not listed.
+    /// The key has an etcd lease on each side of the change on which it exists. Such a change is not listed.
     pub is_leased: bool,
     /// A compaction has dropped the value before or after it.
     pub lacks_value: bool,
@@ -36,19 +36,23 @@ pub struct BatchEntry {
     pub is_in_hole: bool,
     pub(super) key_hash: u64,
     pub(super) kind: WriteKind,
-    /// A deletion names no tool. There this is the program that managed the object, which may prune it.
+    /// The field managers that made the change, in lower case. A deletion records none. For a deletion, this is the
+    /// program that managed the object, since that program may have pruned it.
     pub(super) tool: String,
     pub(super) cluster: Option<KubeRegistry>,
     pub(super) namespace: Option<Bytes>,
-    /// The cluster, tool and action that like changes share. `None` if it is like no other.
+    /// A hash of the cluster, the tool and, in some cases, the `kind`. Similar changes share it. `None` if the change
+    /// must not be batched by similarity.
     pub(super) author: Option<u64>,
-    /// `Some` if neither a tool nor a namespace speaks for its author, so that it needs a series in its folder.
+    /// `Some` if nothing hints at the author: a write without a tool, or a deletion outside namespaces. Such a change
+    /// keeps its `author` only as part of a series in its folder.
     pub(super) patterns: Option<WritePatterns>,
     pub(super) helm: Option<HelmPart>,
-    /// Its namespace, definition and owners, and how other changes name it among theirs.
+    /// Hashes that identify the object's namespace, CRD and owners. `name` is the hash by which this object appears in
+    /// the `parents` of others.
     pub(super) parents: Vec<u64>,
     pub(super) name: u64,
-    /// It deletes a namespace or a definition.
+    /// The change deletes a namespace or a CRD.
     pub(super) is_teardown: bool,
     /// Equal for edits of the same fields of one key, and for a tool's creations or deletions in one folder.
     pub(super) shape: u64,
@@ -117,7 +121,8 @@ impl BatchEntry {
         }
     }
 
-    /// The namespace or folder that like changes share.
+    /// Returns the place that similar changes must share: the key's folder for a plain key or an entry with `patterns`,
+    /// and otherwise the namespace.
     pub(super) fn place(&self) -> Bytes {
         if self.patterns.is_some() || self.cluster.is_none() {
             self.key.slice_ref(folder(&self.key))
@@ -132,7 +137,8 @@ impl BatchEntry {
     }
 }
 
-/// The first manager of an object that is neither a person's tool nor Kubernetes; empty if there is none.
+/// Returns the first field manager of `object` that is neither a person's tool nor a controller of Kubernetes. Managers
+/// of subresources are skipped. Empty if there is none.
 fn program_of(object: &Value) -> String {
     let entries = items(object, MANAGERS).iter().filter(|entry| text(entry, "/subresource").is_empty());
     let mut managers = entries.map(|entry| text(entry, "/manager"));

@@ -8,9 +8,10 @@ use super::batch_entry::{BatchEntry, WriteKind, folder, hash};
 use super::helm_records::{HelmStage, release_of};
 use crate::{KeySelection, KubeRegistry, RevisionSet, pb};
 
-/// Times are up to a second early, so a pause of a second never splits a batch, and one of three always does.
+/// The longest pause within a batch. Recorded times are up to a second early, so a real pause of a second never splits
+/// a batch, and one of three seconds always does.
 pub(crate) const PAUSE_MS: u64 = 2000;
-/// This many like creations or deletions are a program's work.
+/// From this many similar writes on, they are taken for the routine work of a program.
 pub(super) const STEADY_WRITES: usize = 50;
 
 #[derive(Debug)]
@@ -21,21 +22,23 @@ pub struct ChangeBatch {
     pub last: pb::Moment,
     /// `None` for plain keys.
     pub cluster: Option<KubeRegistry>,
-    /// It has changes outside the selection, so its undo needs all objects.
+    /// The batch has changes outside the selection, so its undo command must select all objects.
     pub is_wider: bool,
-    /// The earlier changes that it repeats, and that are not listed.
+    /// The number of earlier routine changes that this batch repeats, and that are therefore not listed.
     pub folded: usize,
-    /// Its beginning was not read, or is no longer kept.
+    /// The beginning of the batch may be missing: it was not read, or is no longer kept.
     pub(super) is_cut: bool,
     pub(super) is_selected: bool,
     pub(super) has_deletion: bool,
-    /// What all its changes share. Keys in several folders have the one above those as their place.
+    /// The `BatchEntry::author` that all changes share, if any. `place` is their namespace or folder; for keys in
+    /// several folders, it is the common parent folder.
     pub(super) author: Option<u64>,
     pub(crate) place: Bytes,
     pub(super) helm: Option<HelmStage>,
     pub(super) keys: HashSet<u64>,
     pub(super) writes: usize,
-    /// Its revisions with the unlisted ones between them, and without.
+    /// The revisions of the batch. The ranges of `bridged` also span revisions that have no listed change, which makes
+    /// the undo command shorter. Those of `exact` do not.
     bridged: RevisionSet,
     exact: RevisionSet,
 }
@@ -64,7 +67,8 @@ impl ChangeBatch {
         }
     }
 
-    /// Adds the changes of one revision. `previous` is the listed revision before it.
+    /// Adds `next`, which has the changes of one revision. `previous` is the last revision before `next` with a listed
+    /// change.
     pub(super) fn absorb(&mut self, next: ChangeBatch, previous: i64, entries_max: usize) {
         assert!(self.cluster == next.cluster && self.last.revision <= next.last.revision);
         let revision = next.last.revision;
@@ -79,7 +83,7 @@ impl ChangeBatch {
         if is_elsewhere {
             self.place = self.place.slice_ref(folder(self.place.split_at(shared).0));
         }
-        // Keys that share only the root are in no one place.
+        // Keys that share only the root folder have no common place, so the batch loses its author.
         if self.author != next.author || (is_elsewhere && self.place.len() <= 1) {
             self.author = None;
         }
@@ -97,17 +101,19 @@ impl ChangeBatch {
         self.entries.first().expect("a batch has a change")
     }
 
-    /// Equal for batches of like changes.
+    /// Returns a hash of `author` and `place`, which is equal for batches of similar changes. `None` without an author.
     pub(super) fn source(&self) -> Option<u64> {
         Some(hash((self.author?, &self.place)))
     }
 
-    /// True if a moment follows within a pause. A revision that was imported from etcd has no time.
+    /// True if `moment` is at most `pause_ms` after the batch's last change. False if that change has no time, like a
+    /// revision that was imported from etcd.
     pub(super) fn reaches(&self, moment: pb::Moment, pause_ms: u64) -> bool {
         self.last.time_ms > 0 && moment.time_ms <= self.last.time_ms + pause_ms
     }
 
-    /// Escaped. Empty if it is unknown, and with any deletion.
+    /// Returns the escaped name of the tool that made the changes. Empty if it is unknown, or if the batch has a
+    /// deletion.
     pub fn tool(&self) -> &str {
         let mut tools = self.entries.iter().map(|entry| entry.tool.as_str());
         if self.has_deletion { "" } else { tools.find(|tool| !tool.is_empty()).unwrap_or_default() }
@@ -117,25 +123,30 @@ impl ChangeBatch {
         self.keys.len()
     }
 
-    /// True for the work of a program that writes all the time. It takes no room from other changes in a short list.
+    /// True if the batch is the work of a program that writes all the time. A short list does not let such batches
+    /// displace others.
     pub fn is_steady(&self) -> bool {
         self.folded > 0 || (self.cluster.is_none() && !self.has_deletion && self.writes >= STEADY_WRITES)
     }
 
-    /// The change that stands for the batch: the deletion of a namespace or a definition, or one that is not Helm's own.
+    /// Returns the change that represents the batch. It prefers the deletion of a namespace or a CRD, and then any
+    /// change that is not to a Helm release record.
     pub fn main_entry(&self) -> &BatchEntry {
         let rank = |entry: &&BatchEntry| (!entry.is_teardown, release_of(&entry.key).is_some());
         self.entries.iter().min_by_key(rank).expect("a batch has a change")
     }
 
-    /// True if it begins in a replica's hole. One revision there may have the deletions of many people.
+    /// True if the batch begins in a hole, a range of revisions that a replica has missed. One revision there may
+    /// combine the deletions of many people.
     pub fn is_in_hole(&self) -> bool {
         self.first().is_in_hole
     }
 
-    /// The revisions that undo it and no other change. `None` if it is cut or in a hole: it is undone whole or not at all.
+    /// Returns the revisions to undo for this batch and no other change. `None` if the batch is cut or in a hole,
+    /// because a batch is undone whole or not at all.
     pub fn revisions(&self) -> Option<&RevisionSet> {
-        // Only the selection's changes were all read, so only there a range can pass over other revisions.
+        // A range may span other revisions only if those are known to have no listed change. That is known only within
+        // the selection, whose changes were all read.
         let revisions = if self.is_wider { &self.exact } else { &self.bridged };
         if self.is_cut || self.is_in_hole() { None } else { Some(revisions) }
     }

@@ -4,8 +4,8 @@
 //! annotation and writes the status several times, and an autoscaler may change the replicas. None of these is the
 //! change that a user wants undone.
 //!
-//! A field that is newer than our tables counts like any other. If it is `false` or 0, it is shown only when no other field
-//! changed: a newer apiserver adds such fields to every object that it writes.
+//! A field that our schema tables lack counts like any other. If it is `false` or 0, it is shown only when no other
+//! field changed: a newer apiserver adds such fields to every object that it writes.
 
 use objects::{FieldChange, ReadableValue, ValueChanges};
 use serde_json::Value;
@@ -35,7 +35,7 @@ const ANNOTATIONS: [&str; 13] = [
 const CONTROLLERS: [&str; 6] =
     ["cloud-controller-manager", "k3s", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet"];
 
-/// The beginnings of the taints that controllers add and remove, and the one among them that people set.
+/// The key prefixes of the taints that controllers add and remove. `MANUAL_TAINT` matches one, but people set it.
 const TAINTS: [&str; 4] = [
     "DeletionCandidateOfClusterAutoscaler",
     "ToBeDeletedByClusterAutoscaler",
@@ -70,7 +70,8 @@ pub(crate) fn is_aggregated(field: &FieldChange, role: &ReadableValue) -> bool {
         && role.object().is_some_and(|role| role.get("aggregationRule").is_some())
 }
 
-/// The taints that no controller maintains. All taints are one list with one manager, so only their keys tell.
+/// Returns the taints of `node` that no controller maintains. The list of taints has a single field manager, so only a
+/// taint's key tells who set it.
 pub(crate) fn manual_taints(node: &ReadableValue) -> Vec<&Value> {
     let taints = node.object().and_then(|node| node.pointer("/spec/taints")).and_then(Value::as_array);
     let mut taints: Vec<&Value> = taints.into_iter().flatten().collect();
@@ -85,7 +86,8 @@ pub(crate) fn is_status(field: &FieldChange) -> bool {
     field.path.split(['.', '[']).next() == Some("status")
 }
 
-/// True for a field that decides nothing, whoever wrote it.
+/// True for a field whose change is never an edit, whoever wrote it: the status, the generation, or one of
+/// `ANNOTATIONS`.
 pub(crate) fn is_bookkeeping(field: &FieldChange) -> bool {
     match field.path.strip_prefix("metadata.annotations.") {
         Some(name) => ANNOTATIONS.iter().any(|known| name.starts_with(known)),
@@ -99,7 +101,8 @@ pub(crate) fn is_edit(changes: &ValueChanges) -> bool {
     changes.fields.iter().any(is_edited) && !are_controllers(&changes.authors)
 }
 
-/// False without any author.
+/// True if all `authors` are controllers of Kubernetes or wrote through the `status` subresource. False without any
+/// author.
 pub(crate) fn are_controllers(authors: &[impl AsRef<str>]) -> bool {
     let is_controller =
         |author: &str| author.ends_with("/status") || CONTROLLERS.contains(&author.trim_end_matches("/scale"));
@@ -111,7 +114,7 @@ pub(crate) fn is_manual(manager: &str) -> bool {
     manager.starts_with("kubectl") || manager.eq_ignore_ascii_case("helm") || manager == UNDO_MANAGER
 }
 
-/// False without any author.
+/// True if all `authors` are tools that people run. False without any author.
 pub(crate) fn are_manual(authors: &[String]) -> bool {
     !authors.is_empty() && authors.iter().all(|author| is_manual(author))
 }

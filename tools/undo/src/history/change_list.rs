@@ -1,10 +1,10 @@
 //! The list from which a user picks a change: it groups changes into [batches](super::batches) in bounded memory.
 //!
-//! Two commands cost a user seconds, and one batch too wide costs a colleague's work. So in doubt a batch ends. The
-//! changes of one revision in one cluster are a batch. It continues an earlier one only in these cases:
+//! In doubt a batch ends: a second undo command costs seconds, but too wide a batch reverts a colleague's work. The
+//! changes of one revision in one cluster form a batch. It continues an earlier batch only in these cases:
 //!
-//! - That batch deleted its namespace, definition or owner, and it is a deletion too.
-//! - That batch is a run of Helm, and the release's record shows that it belongs to it.
+//! - It is a deletion, and the earlier batch deleted the object's namespace, CRD or owner.
+//! - The earlier batch is a run of Helm, and the release's record shows that the change belongs to that run.
 //! - Both have the same author and place, no key in common, and no pause between them. For plain keys, no other change
 //!   of their folder lies between them either.
 
@@ -20,16 +20,17 @@ use super::helm_records::HelmStage;
 use super::series;
 use crate::{KeySelection, KubeRegistry, pb};
 
-/// A hook, a rollout or a finalizer may take this long.
+/// The longest pause within a Helm run or a cascading deletion. A hook, a rollout or a finalizer may take this long.
 const LONG_PAUSE_MS: u64 = 900_000;
-/// An edit that is made this often is folded.
+/// An edit that is repeated this often is routine: `folded` lists only its newest batch.
 const FOLDED_EDITS: usize = 5;
-/// Beyond this many entries, the older half of the batches is complete.
+/// Beyond this many entries, `take_older` treats the older half of the batches as complete and returns it.
 const HELD_ENTRIES_MAX: usize = 4000;
-/// The range of a deeper folder ends at each listed change of the selection.
+/// The deepest folder that `last_below` tracks. For a deeper one, a range of revisions ends at every listed change of
+/// the selection, not only at those below the folder.
 const FOLDER_DEPTH_MAX: usize = 16;
 
-/// A batch with the number by which links name it.
+/// A batch with its key in `ChangeList::batches`, to which `links` refers.
 type NumberedBatch = (usize, ChangeBatch);
 
 pub struct ChangeList<'a> {
@@ -39,14 +40,16 @@ pub struct ChangeList<'a> {
     cut: Option<pb::Moment>,
     batches: HashMap<usize, ChangeBatch>,
     next_number: usize,
-    /// Leads from a deleted parent, a release or a source to its newest batch.
+    /// Maps the hash of a deleted object, of a Helm release or of a `ChangeBatch::source` to the number of its newest
+    /// batch.
     links: HashMap<u64, usize>,
     /// The changes of the newest revision, by cluster. More of them may follow.
     newest: Vec<ChangeBatch>,
     /// The last two revisions that changed the selection.
     previous: i64,
     revision: i64,
-    /// By the hash of a folder: the last revision before the newest that changed a key in it, and one below it.
+    /// Both map the hash of a folder to the last revision before `newest_revision` that changed a key there. `last_in`
+    /// counts the keys directly in the folder, and `last_below` also those in subfolders.
     last_in: HashMap<u64, i64>,
     last_below: HashMap<u64, i64>,
     /// The keys of the newest revision.
@@ -55,7 +58,8 @@ pub struct ChangeList<'a> {
 }
 
 impl<'a> ChangeList<'a> {
-    /// The changes up to the revision `since` get no undo. A batch keeps its first `entries_max` changes.
+    /// Creates an empty list. Batches up to the revision `since` get no undo command. A batch keeps only its first
+    /// `entries_max` changes.
     pub fn new(selection: &'a KeySelection, since: i64, entries_max: usize) -> ChangeList<'a> {
         ChangeList {
             selection,
@@ -75,12 +79,12 @@ impl<'a> ChangeList<'a> {
         }
     }
 
-    /// Says that a limit has ended the read at this change, so that the oldest batches may lack their beginning.
+    /// Records that a limit ended the read at the change `oldest`, so that the oldest batches may lack their beginning.
     pub fn cut_at(&mut self, oldest: pb::Moment) {
         self.cut = Some(oldest);
     }
 
-    /// Takes changes that are not older than those of earlier calls. Those of one revision keep their order.
+    /// Adds `entries`, which must not be older than those of earlier calls. Changes of one revision keep their order.
     pub fn add(&mut self, mut entries: Vec<BatchEntry>) {
         entries.sort_by_key(|entry| entry.moment.revision);
         series::find_authors(&mut entries);
@@ -96,7 +100,8 @@ impl<'a> ChangeList<'a> {
                 self.previous = self.revision;
                 self.revision = single.last.revision;
             }
-            // No range passes over it: the undo would find it there.
+            // A change of a leased key joins no batch. Its revision was still recorded above, so that no batch's range
+            // spans it: the undo of that range would include the change.
             if single.first().is_leased {
                 continue;
             }
@@ -119,7 +124,8 @@ impl<'a> ChangeList<'a> {
         }
     }
 
-    /// The listed revision before some changes, among the keys that their command covers.
+    /// Returns the last revision before `next` that has a listed change among the keys that the undo command of `next`
+    /// covers.
     fn previous_of(&self, next: &ChangeBatch) -> i64 {
         if !next.is_selected {
             return next.last.revision - 1;
@@ -128,7 +134,7 @@ impl<'a> ChangeList<'a> {
         below.copied().unwrap_or(self.previous)
     }
 
-    /// Takes the changes of one revision in one cluster.
+    /// Adds `next`, the changes of one revision in one cluster, to the batch that it continues, or starts a new batch.
     fn place(&mut self, mut next: ChangeBatch) {
         let number = self.continued_by(&next).unwrap_or(self.next_number);
         let is_first_of_source = next.source().is_some_and(|source| self.links.insert(source, number).is_none());
@@ -136,7 +142,8 @@ impl<'a> ChangeList<'a> {
             if entry.kind == WriteKind::Deletion {
                 self.links.insert(entry.name, number);
             } else if entry.kind == WriteKind::Creation {
-                // Nothing is created in a namespace while it is being deleted, so it lives again.
+                // A creation shows that the object and its parents exist again: nothing is created in a terminating
+                // namespace. So later deletions must not join the batch that deleted them.
                 for name in entry.parents.iter().chain([&entry.name]) {
                     self.links.remove(name);
                 }
@@ -163,7 +170,8 @@ impl<'a> ChangeList<'a> {
         self.next_number += 1;
     }
 
-    /// The number of the batch that a revision's changes continue.
+    /// Returns the number of the batch that `next`, the changes of one revision, continues. `None` if it starts a new
+    /// one.
     fn continued_by(&self, next: &ChangeBatch) -> Option<usize> {
         let find = |link: u64| {
             let (number, batch) = self.batches.get_key_value(self.links.get(&link)?)?;
@@ -171,7 +179,7 @@ impl<'a> ChangeList<'a> {
             (has_same_side && batch.reaches(next.last, LONG_PAUSE_MS)).then_some((*number, batch))
         };
 
-        // An apiserver writes one key in each revision.
+        // An apiserver writes one key per revision, so only a single change can continue a cascade or a Helm run.
         let entry = next.first();
         if next.count == 1 {
             if next.has_deletion
@@ -218,7 +226,8 @@ fn release_link(entry: &BatchEntry) -> Option<u64> {
     Some(hash((&entry.helm.as_ref()?.release, entry.cluster.as_ref().map(KubeRegistry::prefix))))
 }
 
-/// Of the batches outside the selection, only the cluster-wide ones that one command may have made too are listed.
+/// Returns the batches to list, in the order of their last changes. A batch outside the selection is listed only if it
+/// is cluster-wide, and the command behind a selected batch may have made it too.
 fn listed(batches: Vec<NumberedBatch>) -> Vec<ChangeBatch> {
     let (mut listed, others): (Vec<_>, Vec<_>) = batches.into_iter().partition(|(_, batch)| batch.is_selected);
     for (number, other) in others {

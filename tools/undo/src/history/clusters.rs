@@ -1,7 +1,8 @@
 //! Finds the `--etcd-prefix` of each cluster in a store.
 //!
-//! An object's value tells its prefix. But an encrypted one does not, and one cluster may have further prefixes for its
-//! aggregated apiservers. So a cluster is known by a namespace that it must have, unless the store has none.
+//! A readable object reveals its prefix, but an encrypted one does not. One cluster may also have further prefixes for
+//! its aggregated apiservers. So a cluster is recognized by the key of its `kube-system` namespace. Values are used
+//! only if no such key is found.
 
 use bytes::Bytes;
 use objects::StoredValue;
@@ -15,15 +16,15 @@ use crate::client::if_permitted;
 use crate::{ApiClient, KeySelection, KubeRegistry, one_key, pb};
 
 const SYSTEM_NAMESPACE: &str = "/namespaces/kube-system";
-/// The segments of a prefix that are tried.
+/// The most path segments that `registry_above` tries as a cluster's prefix.
 const DEPTH_MAX: usize = 8;
-/// Without namespaces, the search passes this many names, and reads a value in this many folders.
+/// The limits of the search in a store without namespaces: the keys to scan, and the folders in which to read a value.
 const NAMES_MAX: usize = 10_000;
 const FOLDERS_MAX: usize = 32;
-/// An error names this many clusters.
+/// The most clusters that an error message names.
 const NAMED_MAX: usize = 10;
 
-/// A request that needs one cluster has met these.
+/// The error of a request that must stay within one cluster, with the clusters that it concerns.
 #[derive(Debug, thiserror::Error)]
 #[error("this concerns several clusters; give one as --etcd-prefix: {}", named(.0))]
 pub struct SeveralClusters(pub Vec<KubeRegistry>);
@@ -33,10 +34,12 @@ fn named(clusters: &[KubeRegistry]) -> String {
     prefixes.join(", ") + if clusters.len() > NAMED_MAX { ", ..." } else { "" }
 }
 
-/// `None` for a manifest or a copy of an object that somebody keeps among plain keys.
+/// Derives the cluster's prefix from an object's `key` and `value`. `None` if the value is not a readable object, or is
+/// a manifest or a copy that somebody keeps among plain keys.
 fn cluster_told_by(key: &[u8], value: &[u8]) -> Option<KubeRegistry> {
     let StoredValue::Object(object) = StoredValue::of(value) else { return None };
-    // kcp has further segments below the standard prefix.
+    // Every object below `/registry/` belongs to the standard cluster. kcp adds path segments there, which `of_object`
+    // would mistake for the prefix of another cluster.
     let standard = KubeRegistry::new(KubeRegistry::STANDARD);
     if key.starts_with(standard.prefix().as_bytes()) {
         return Some(standard);
@@ -48,18 +51,18 @@ fn cluster_told_by(key: &[u8], value: &[u8]) -> Option<KubeRegistry> {
 }
 
 impl KeySelection {
-    /// Makes the store's clusters known, so that each key is read as a part of its own.
+    /// Records the store's `clusters`, so that each key is parsed with the prefix of its own cluster.
     pub fn among(self, clusters: Vec<KubeRegistry>) -> KeySelection {
         let names_cluster = clusters.iter().any(|cluster| *cluster != KubeRegistry::new(KubeRegistry::STANDARD));
         KeySelection { clusters: clusters.into(), names_cluster, ..self }
     }
 
-    /// Like `within`, for a cluster that the user has chosen. Every command names it.
+    /// Like `within`, for a cluster that the user has chosen. Every suggested command then names that cluster.
     pub fn confined_to(self, cluster: &KubeRegistry) -> Option<KeySelection> {
         KeySelection { names_cluster: true, ..self }.within(cluster)
     }
 
-    /// `None` for a plain key.
+    /// Returns the known cluster with the longest prefix of `key`. `None` for a plain key, which is in no cluster.
     pub fn cluster_of(&self, key: &[u8]) -> Option<&KubeRegistry> {
         let all = self.clusters.iter().chain([&self.registry]);
         all.filter(|cluster| key.starts_with(cluster.prefix().as_bytes())).max_by_key(|cluster| cluster.prefix().len())
@@ -78,7 +81,8 @@ impl KeySelection {
         self.clusters_within().len() > 1
     }
 
-    /// The selection for a plan that writes these keys. A plan follows the rules of one cluster.
+    /// Returns this selection with the registry of the cluster that has `keys`. Fails if they lie in several clusters,
+    /// because an undo plan follows the rules of one cluster.
     pub fn for_keys<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) -> Result<KeySelection, SeveralClusters> {
         let mut clusters = Vec::new();
         for cluster in keys.filter_map(|key| self.cluster_of(key)) {
@@ -116,7 +120,8 @@ impl ApiClient {
             return Ok(found);
         }
 
-        // A store for some types has no namespaces. The first key of each folder is asked.
+        // A store that holds only some resource types has no namespaces. Inspect the first value of each folder
+        // instead.
         let Some(mut known) = if_permitted(self.known(keys).await)? else { return Ok(found) };
         let mut asked = Vec::<Bytes>::new();
         for _ in 0..NAMES_MAX {
@@ -131,7 +136,7 @@ impl ApiClient {
         Ok(found)
     }
 
-    /// What a key has stored last. Empty if that is not kept.
+    /// Returns the last value of `key`, even if the key is deleted. Empty if that value is not kept.
     pub(crate) async fn last_value(&self, key: &Bytes) -> Result<Bytes, Status> {
         let last = self.back_from(key.clone(), 0).next().await?.unwrap_or_default();
         Ok(last.after.or(last.before).unwrap_or_default().value)
@@ -148,7 +153,8 @@ impl ApiClient {
         Ok(found)
     }
 
-    /// The prefix above the first of some keys, if that key stores an object.
+    /// Returns the cluster of the first of `keys` that has a history, if that key stores an object. If the value does
+    /// not reveal the prefix, each parent folder is checked for a `kube-system` namespace.
     pub async fn registry_above(&self, keys: pb::Keys) -> Result<Option<KubeRegistry>, Status> {
         let Some(key) = self.first_known(keys).await? else { return Ok(None) };
         let value = self.last_value(&key).await?;
@@ -169,7 +175,7 @@ impl ApiClient {
         Ok(None)
     }
 
-    /// `None` also if the user may not read the keys.
+    /// Returns the first of `keys` that has a history. `None` if there is none, or if the user may not read them.
     pub async fn first_known(&self, keys: pb::Keys) -> Result<Option<Bytes>, Status> {
         let Some(mut known) = if_permitted(self.known(keys).await)? else { return Ok(None) };
         Ok(known.next().await?.map(|change| change.key))

@@ -14,7 +14,7 @@ use crate::when::When;
 use crate::{ApiClient, ClientError, KeySelection, KubeRegistry, pb};
 
 const GROUPS_MAX: usize = 1000;
-/// The names that a group keeps, and the characters of each text.
+/// The most names that a group keeps. `TEXT_CHARS_MAX` limits the length of each name, type and namespace.
 const NAMES_MAX: usize = 3;
 const TEXT_CHARS_MAX: usize = 256;
 const NOT_KEPT_NAMES_MAX: usize = 100;
@@ -26,7 +26,7 @@ pub struct Deletions {
     pub cluster: Option<KubeRegistry>,
     /// By namespace, then by type. Those without a namespace come last.
     pub groups: Vec<DeletedGroup>,
-    /// The deletions of further groups.
+    /// The number of deletions that are in no group, because `GROUPS_MAX` was reached.
     pub ungrouped: u64,
     pub events: u64,
     pub leases: u64,
@@ -36,9 +36,10 @@ pub struct Deletions {
 /// The deleted keys that are worth an undo by themselves. Their dependents come back with them.
 #[derive(Debug, Default)]
 pub struct MissedKeys {
-    /// Two of their namespaces. `None` stands for the keys without one.
+    /// At most two of the keys' namespaces, which is enough to tell one from several. `None` stands for keys without
+    /// one.
     namespaces: BTreeSet<Option<String>>,
-    /// The beginning that they share; `None` if there are none.
+    /// The common prefix of the keys; `None` if there are no keys.
     pub(crate) shared: Option<Vec<u8>>,
 }
 
@@ -59,7 +60,7 @@ impl MissedKeys {
         self.shared.is_none()
     }
 
-    /// The namespace that has all of them.
+    /// Returns the namespace of the keys, if all are in the same one.
     pub fn only_namespace(&self) -> Option<&str> {
         if self.namespaces.len() == 1 { self.namespaces.first()?.as_deref() } else { None }
     }
@@ -78,11 +79,13 @@ pub struct DeletedGroup {
     pub count: u64,
     /// Those that a finalizer still holds.
     pub terminating: u64,
-    /// Those that need no undo: the key was made again, a controller owned it, or it had a lease.
+    /// This count and the next two are deletions that need no undo: the key was recreated, a controller owned it, or it
+    /// had a lease.
     pub made_again: u64,
     pub controlled: u64,
     pub leased: u64,
-    /// Those that come back only with their owner or namespace, or by name.
+    /// This count and the next are objects that have an owner, or have finished. An undo restores them only with their
+    /// owner or namespace, or if the user names them.
     pub owned: u64,
     pub finished: u64,
     /// Those whose last value is no longer kept, or corrupt.
@@ -136,7 +139,8 @@ impl Deletions {
         Ok(tallies.into_values().map(DeletionTally::finish).collect())
     }
 
-    /// Visits the objects that are still terminating, among those that `find` counts. Both sides are the object.
+    /// Calls `visit` for each deletion that `find` counts and whose object is still terminating. Both `before` and
+    /// `after` of the change are the terminating object.
     pub async fn each_running(
         client: &ApiClient,
         selection: &KeySelection,
@@ -156,7 +160,8 @@ impl Deletions {
     }
 }
 
-/// Visits the objects of one cluster that are being deleted, and were written after `since`. Both sides are the object.
+/// Calls `visit` for each object of one cluster that is terminating at the revision `now`, and was not at `since`. Both
+/// `before` and `after` of the change are the terminating object.
 async fn each_terminating(
     client: &ApiClient,
     selection: &KeySelection,
@@ -187,7 +192,7 @@ async fn each_terminating(
 }
 
 impl KeySelection {
-    /// Leaves out each key whose deletion began after a revision, unless that continues an earlier deletion.
+    /// Excludes each key whose deletion began after the revision `until`, unless it continues an earlier deletion.
     pub async fn without_deletions_after(self, client: &ApiClient, until: i64) -> Result<KeySelection, ClientError> {
         let now = client.resolve(pb::ResolveRequest::default()).await?.now.unwrap_or_default().revision;
         if until >= now {
@@ -214,8 +219,8 @@ impl KeySelection {
         Ok(KeySelection { spared: spared.into(), ..self })
     }
 
-    /// True if an object, its namespace or its definition was being deleted at a revision. The plan decides about an
-    /// object with an owner: it returns only with that owner.
+    /// True if the object at `key`, its namespace or its CRD was terminating at `revision`. Also true if the object had
+    /// an owner: the undo plan then decides, and restores it only with that owner.
     async fn was_doomed(&self, client: &ApiClient, key: &Bytes, revision: i64) -> Result<bool, ClientError> {
         if self.registry.parse(key).is_none() {
             return Ok(false);

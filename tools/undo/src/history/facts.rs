@@ -27,14 +27,17 @@ pub(crate) enum Upkeep {
     Controlled(String),
 }
 
-/// Kubernetes makes these in a namespace as soon as it is active, which would fail the guards of a later transaction.
+/// The objects that Kubernetes creates in a namespace as soon as it is active. Their creation would fail the compares
+/// of a later transaction of the undo.
 pub(crate) const MADE_AT_ONCE: [(&str, &str); 2] = [("configmaps", "kube-root-ca.crt"), ("serviceaccounts", "default")];
-/// What people add to a ServiceAccount. One that Kubernetes has made names no field managers, even after an edit.
+/// The fields that people add to a ServiceAccount. They are the only sign of an edit: a ServiceAccount that Kubernetes
+/// has created has no `managedFields`, even after an edit.
 const ACCOUNT_SETTINGS: [&str; 4] =
     ["/imagePullSecrets/0", "/automountServiceAccountToken", "/metadata/labels", "/metadata/annotations"];
 pub(crate) const CLAIMS: &str = "persistentvolumeclaims";
 pub(crate) const VOLUMES: &str = "persistentvolumes";
-/// The marks of an API group's APIService, and of the default rules of API priority and fairness.
+/// The label of an automatically managed APIService, and the annotation of the default objects of API Priority and
+/// Fairness. The apiserver recreates objects on which one of them is `true`.
 const AUTOMANAGED: [&str; 2] = [
     "/metadata/labels/kube-aggregator.kubernetes.io~1automanaged",
     "/metadata/annotations/apf.kubernetes.io~1autoupdate-spec",
@@ -56,7 +59,8 @@ pub(crate) fn has_status(folder: &str) -> bool {
     !["secrets", "configmaps"].contains(&folder)
 }
 
-/// The metadata that decide about an object. A value that is no object has the defaults.
+/// The metadata that decide how an object is listed and undone. A value that is not a readable object gets the
+/// defaults, apart from `is_opaque` and `ephemeral`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ObjectFacts {
     pub(crate) is_object: bool,
@@ -71,17 +75,17 @@ pub(crate) struct ObjectFacts {
     pub(crate) volume: Option<String>,
     /// As a PersistentVolume, the uid of its claim.
     pub(crate) claim_uid: Box<str>,
-    /// As a ConfigMap or a Secret, a hash of its data.
+    /// For a ConfigMap or a Secret, a hash of its data. Only `in_folder` sets it.
     data_hash: Option<u64>,
     pub(crate) is_secret: bool,
     pub(crate) is_namespace: bool,
-    /// By its kind, so under any key.
+    /// Set for an event or a lease. A readable object is recognized by its `kind`, so its key does not matter.
     pub(crate) ephemeral: Option<Ephemeral>,
     /// It is a Secret that Kubernetes deletes while its ServiceAccount is missing.
     pub(crate) is_account_token: bool,
-    /// As the ServiceAccount `default`, whether it has anything that Kubernetes does not make again.
+    /// `Some` only for the ServiceAccount `default`: true if it has settings that Kubernetes would not recreate.
     pub(crate) is_custom_account: Option<bool>,
-    /// As a Job or a CronJob, it is neither finished nor suspended.
+    /// The object is neither finished nor suspended. Meaningful only for a Job or a CronJob.
     pub(crate) has_work_left: bool,
     /// It is a Job or a pod that has ended.
     pub(crate) is_finished: bool,
@@ -134,7 +138,8 @@ impl ObjectFacts {
         ObjectFacts::in_folder("", stored)
     }
 
-    /// Like `of`, for a key with this folder of the registry. There, everything but objects and JSON is opaque.
+    /// Like `of`, for a value whose key is in the registry folder `folder`. In such a folder, a value that is neither a
+    /// readable object nor JSON counts as opaque.
     pub(crate) fn in_folder(folder: &str, stored: &[u8]) -> ObjectFacts {
         let value = ReadableValue::of(stored);
         let mut facts = ObjectFacts::of_readable(folder, stored, &value);
@@ -201,7 +206,7 @@ impl ObjectFacts {
         }
     }
 
-    /// Adds what the key of an opaque object tells.
+    /// Sets `ephemeral` from `key` if the object is opaque, since its `kind` cannot be read.
     pub(crate) fn at(self, key: &[u8]) -> ObjectFacts {
         if self.is_opaque { ObjectFacts { ephemeral: Ephemeral::of_key(key), ..self } } else { self }
     }
@@ -211,26 +216,29 @@ impl ObjectFacts {
         self.is_object || self.is_opaque
     }
 
-    /// False if a uid cannot be read.
+    /// True if both objects have the same uid. False if either is opaque.
     fn has_uid_of(&self, other: &ObjectFacts) -> bool {
         !self.is_opaque && !other.is_opaque && self.uid == other.uid
     }
 
-    /// True if this object's data stay lost beside a new object of its name. Controllers make some ConfigMaps in each
-    /// namespace, with the same data.
+    /// True if `new`, another object with the same name, lacks this object's data, so that the data stay lost. Equal
+    /// data do not count as lost: controllers create some ConfigMaps in each namespace, always with the same data.
     pub(crate) fn is_displaced_by(&self, new: &ObjectFacts, folder: &str) -> bool {
         let has_other_data = self.data_hash.zip(new.data_hash).map_or(contains_data(folder), |(old, new)| old != new);
         has_other_data && !self.has_uid_of(new)
     }
 
-    /// True for an opaque object of a type that Kubernetes mostly makes again or cleans up. A Job would run again.
+    /// True for an opaque object of a type that Kubernetes usually recreates or cleans up. Jobs are included, because a
+    /// restored Job would run again.
     pub(crate) fn may_be_routine(&self, folder: &str) -> bool {
         self.is_opaque && (is_made_again(folder) || folder == "jobs")
     }
 
-    /// The owner whose controller has most likely deleted it. Of the claims, controllers delete only those of a pod.
+    /// Returns the owner reference whose controller has most likely deleted this object. For a PersistentVolumeClaim
+    /// only a Pod counts, because controllers delete no other claims.
     pub(crate) fn deleting_owner(&self, folder: &str) -> Option<&OwnerLink> {
-        // A controller that makes a ConfigMap or a Secret again lacks what a person has added.
+        // A ConfigMap or a Secret that a person has edited is not left to its controller, which would recreate it
+        // without the edits.
         let controls = |owner: &OwnerLink| owner.is_controller && !self.has_manual_owners && has_status(folder);
         let mut in_charge = self.owners.iter().filter(|owner| !self.is_manual || controls(owner));
         in_charge.find(|owner| folder != CLAIMS || owner.kind == "Pod")

@@ -9,7 +9,8 @@ use super::facts::text;
 
 const RECORD: &str = "/sh.helm.release.v1.";
 
-/// The key of a record up to its number, and that number. Keys are readable also if Secrets are encrypted.
+/// Splits the key of a Helm release record into the part before `.vN` and the release revision N. `None` for other
+/// keys. It uses only the key, so it works for encrypted Secrets too.
 pub(crate) fn release_of(key: &[u8]) -> Option<(&str, u64)> {
     let key = str::from_utf8(key).ok().filter(|key| key.contains(RECORD))?;
     let (release, number) = key.rsplit_once(".v")?;
@@ -25,7 +26,7 @@ pub(crate) fn is_uninstalling(key: &[u8], value: &[u8]) -> bool {
     status_of(key, value) == "uninstalling"
 }
 
-/// Empty for all but a readable record.
+/// Returns the `status` label of a Helm release record. Empty for an encrypted record, and for any other key.
 fn status_of(key: &[u8], value: &[u8]) -> String {
     let record = release_of(key).map(|_| ReadableValue::of(value));
     record
@@ -40,7 +41,7 @@ fn status_of(key: &[u8], value: &[u8]) -> String {
 pub(super) struct HelmPart {
     /// Spelt `NAMESPACE/NAME`.
     pub(super) release: String,
-    /// Only a record has one. It is empty if the record is encrypted.
+    /// The `status` label of a release record; `None` for an object of the release. Empty if the record is encrypted.
     pub(super) status: Option<String>,
 }
 
@@ -62,7 +63,8 @@ impl HelmPart {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HelmStage {
     AtWork,
-    /// An older record is superseded, or a first install has objects. So an encrypted record's next write is its last.
+    /// The run has marked an older record as superseded, or is a first install that has written objects. If the run's
+    /// record is encrypted, its next write is taken as the end of the run.
     Ending,
     Over,
 }
@@ -73,7 +75,8 @@ impl ChangeBatch {
         self.helm.and(self.first().helm.as_ref()).map(|part| part.release.as_str())
     }
 
-    /// An uninstall begins with an edit of the record, and every other run with a new record.
+    /// True if the batch is a `helm uninstall`. That begins with an edit of the record; every other run creates a
+    /// record.
     pub(crate) fn is_uninstall(&self) -> bool {
         self.helm.is_some() && self.first().kind == WriteKind::Edit
     }
@@ -83,7 +86,8 @@ impl ChangeBatch {
         self.count == 1 && !self.has_deletion && status.is_some_and(|status| status.is_empty() || is_at_work(status))
     }
 
-    /// The stage of this run after a change of its release; `None` if the run has not made the change.
+    /// Returns the stage of this Helm run after `entry`, a change of its release. `None` if the run has not made that
+    /// change.
     pub(super) fn helm_stage_after(&self, entry: &BatchEntry) -> Option<HelmStage> {
         let stage = self.helm.filter(|stage| *stage != HelmStage::Over)?;
         let record = self.first();

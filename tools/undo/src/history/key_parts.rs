@@ -3,9 +3,9 @@
 use objects::escaped_line;
 use objects::keys::{DEFINITIONS, KubeRegistry, NAMESPACES, folder_of_key, resource_name};
 
-/// The segments that make the folder of a key that is no object's.
+/// How many path segments group a key that is not a Kubernetes object.
 const FOLDER_DEPTH: usize = 2;
-/// No command names a longer key.
+/// The longest key or prefix that a suggested command names.
 pub(crate) const TARGET_BYTES_MAX: usize = 512;
 
 /// The parts of a key. They are escaped.
@@ -35,7 +35,8 @@ impl KeyParts {
         }
     }
 
-    /// As in `deployment/web`, without the namespace. A custom type keeps its plural, which may be irregular.
+    /// Returns a name such as `deployment/web`, without the namespace. A custom type keeps its plural, which may be
+    /// irregular.
     pub fn object_name(registry: &KubeRegistry, key: &[u8]) -> String {
         let Some(object) = registry.parse(key) else { return escaped_line(key) };
         let plural = resource_name(object.folder);
@@ -50,7 +51,7 @@ impl KeyParts {
     }
 }
 
-/// The beginning of a key that prints as it is.
+/// Returns the longest prefix of `key` that prints without escapes, up to `TARGET_BYTES_MAX` bytes.
 pub(crate) fn plain_start(key: &[u8]) -> String {
     let short = key.get(..TARGET_BYTES_MAX).unwrap_or(key);
     let text = short.utf8_chunks().next().map_or("", |chunk| chunk.valid());

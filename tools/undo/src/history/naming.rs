@@ -10,7 +10,7 @@ use storage::shell;
 use super::selection::containing;
 use crate::{ApiClient, ClientError, KeySelection, pb};
 
-/// A hint names this many namespaces.
+/// The most namespaces that a hint names.
 const HINTED_MAX: usize = 5;
 
 /// What a user has typed.
@@ -18,16 +18,18 @@ const HINTED_MAX: usize = 5;
 pub struct TypedName<'a> {
     /// A key, TYPE/NAME or TYPE.
     pub word: &'a str,
-    /// The NAME behind a TYPE.
+    /// The second argument of the form `TYPE NAME`.
     pub name: Option<&'a str>,
     pub namespace: Option<&'a str>,
     pub all_namespaces: bool,
-    /// A name without a history stands for its likeliest key: files may still contain its values.
+    /// If set, a name without a history resolves to its likeliest key instead of failing. Files on disk may still
+    /// contain the values of that key.
     pub may_have_vanished: bool,
 }
 
 impl TypedName<'_> {
-    /// Takes the word for a key if that key has a history, and otherwise for objects.
+    /// Resolves the arguments to keys. `word` is taken as a literal key if that key has a history, and otherwise as
+    /// kubectl's TYPE or TYPE/NAME.
     pub async fn find(&self, client: &ApiClient, registry: KubeRegistry) -> Result<KeySelection, ClientError> {
         let literal = KeySelection::key(registry.clone(), self.word.to_owned().into());
         let (kind, name) = match (self.word.split_once('/'), self.name) {
@@ -50,7 +52,7 @@ impl TypedName<'_> {
         };
         match found {
             Ok(Some(selection)) => Ok(selection),
-            // The user need not have the right to read the registry.
+            // Fall back to the literal key also after a refusal: the user may lack the permission to read the registry.
             Ok(None) | Err(ClientError::Refused(_)) if may_be_key && name.is_none() => Ok(literal),
             Ok(None) if literal.is_known(client).await? => Ok(literal),
             Ok(None) if kind == "all" || kind.contains(',') => {
@@ -87,7 +89,8 @@ impl TypedName<'_> {
         if kind.contains(',') && !self.may_be_key() {
             return Err(format!("{kind} means several types: name one").into());
         }
-        // A built-in type tells the key, which saves a pass over all names. As for kubectl, it precedes a custom one.
+        // The key of a built-in type can be computed, which saves a scan of all keys. As in kubectl, a built-in type
+        // takes precedence over a custom one.
         if let Some((folder, namespace)) = KubeRegistry::folder_of(kind).zip(self.namespace) {
             let built_in = KeySelection::key(registry.clone(), registry.key(folder, &format!("{namespace}/{name}")));
             if built_in.is_known(client).await? {
@@ -144,7 +147,8 @@ impl TypedName<'_> {
         }
     }
 
-    /// The keys whose values are the object, where keys have another shape, as kcp's do.
+    /// Returns those of `keys` whose last value is an object with this `kind` and `name`. This finds objects in stores
+    /// with another key layout, such as kcp's.
     async fn by_value(
         &self,
         client: &ApiClient,
@@ -167,13 +171,13 @@ impl TypedName<'_> {
         Ok(found)
     }
 
-    /// `None` if no object anywhere has the type.
+    /// Selects the objects of the type `self.word` in the requested namespaces. `None` if no namespace has that type.
     async fn objects_of_type(
         &self,
         client: &ApiClient,
         registry: KubeRegistry,
     ) -> Result<Option<KeySelection>, ClientError> {
-        // One key of each folder; one in the namespace if there is any.
+        // Keep one sample key per folder, preferably one in the requested namespace.
         let mut samples = BTreeMap::<String, Bytes>::new();
         let mut namespaces = BTreeMap::<String, BTreeSet<String>>::new();
         let mut known = client.known(containing(&registry, "")).await?;
@@ -216,7 +220,7 @@ impl TypedName<'_> {
     }
 }
 
-/// As in `; try -n production or -n staging`. Empty without a namespace.
+/// Builds a hint such as `; try -n production or -n staging`. Empty if `namespaces` is empty.
 fn namespace_hint(namespaces: &BTreeSet<String>) -> String {
     if namespaces.is_empty() {
         return String::new();
@@ -228,8 +232,8 @@ fn namespace_hint(namespaces: &BTreeSet<String>) -> String {
     format!("; try {}{more}", flags.join(" or "))
 }
 
-/// Names the gaps of a built-in type: the deleted objects in a gap are unknown, as if they had never existed. Empty
-/// without a gap, or if the user may not read the type.
+/// Builds a hint that names the gaps in the kept history of the built-in type `kind`. Objects that were deleted in a
+/// gap look as if they had never existed. Empty without a gap, or if the user may not read the type.
 async fn gap_hint(client: &ApiClient, registry: &KubeRegistry, kind: &str) -> String {
     let Some(folder) = KubeRegistry::folder_of(kind) else { return String::new() };
     let of_type = KeySelection::prefix(registry.clone(), &format!("{}{folder}/", registry.prefix()));
@@ -241,7 +245,8 @@ async fn gap_hint(client: &ApiClient, registry: &KubeRegistry, kind: &str) -> St
     format!("; {}; --backup URL may have an earlier version", notes.join("; "))
 }
 
-/// True if kubectl's TYPE means the object's type. The definition of a custom resource, deleted or not, has further names.
+/// True if `kind`, a TYPE as kubectl takes it, names the type of `object`. For a custom resource, the singular and the
+/// short names in its CRD count too, even if the CRD is deleted.
 async fn has_type(
     client: &ApiClient,
     registry: &KubeRegistry,

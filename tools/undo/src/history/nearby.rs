@@ -1,26 +1,29 @@
 //! Reads the changes outside a namespace that may belong with those in it.
 //!
-//! Those are cluster-wide objects, and the objects of its Helm releases. Only a run of Helm needs all values: its objects
-//! name their release.
+//! Those are cluster-wide objects, and the objects of the namespace's Helm releases. Values are read in bulk only
+//! around a run of Helm, because only an object's annotations name its release. Otherwise keys are read first, and
+//! values are fetched for cluster-wide objects alone.
 
 use tonic::Status;
 
 use crate::client::{ChangeReader, detached};
 use crate::{ApiClient, BatchEntry, KeySelection, one_key, pb};
 
-/// The revisions, and the changes, that are read before and behind the namespace's own.
+/// How far to read before and after the namespace's own changes. It limits both the revisions and the number of
+/// changes.
 const MARGIN: u16 = 1000;
 
 pub struct NearbyChanges<'a> {
     client: &'a ApiClient,
     selection: &'a KeySelection,
     requests: Vec<pb::VersionsRequest>,
-    /// The open request, and whether it lacks the values.
+    /// The response that is being read, and whether its request was `keys_only`.
     reader: Option<(ChangeReader, bool)>,
 }
 
 impl<'a> NearbyChanges<'a> {
-    /// For some changes of the selection, in order. Both revisions are included. Other selections have no such changes.
+    /// Plans the reads around `entries`, which are changes of `selection` in revision order. The reads stay within
+    /// `from..=upto`. Nothing is read unless `selection` is a namespace.
     pub fn new(
         client: &'a ApiClient,
         selection: &'a KeySelection,
@@ -51,7 +54,7 @@ impl<'a> NearbyChanges<'a> {
         nearby
     }
 
-    /// The next change, with its values. They come in any order.
+    /// Returns the next nearby change, with its values. The changes are not in revision order.
     pub async fn next(&mut self) -> Result<Option<pb::Change>, Status> {
         loop {
             let Some((reader, keys_only)) = &mut self.reader else {

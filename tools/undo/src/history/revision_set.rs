@@ -10,7 +10,7 @@ pub struct RevisionSet(Vec<RangeInclusive<i64>>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RevisionSetError {
-    /// The word may be a key.
+    /// The text is not in the syntax of revision ranges, so the caller may take it for a key.
     #[error("write revisions as FIRST..LAST")]
     OtherWord,
     #[error("a range of revisions is FIRST..LAST, with the lower number first, from 1 on")]
@@ -23,7 +23,7 @@ impl RevisionSet {
         RevisionSet(vec![RangeInclusive::new(first, last)])
     }
 
-    /// For revisions in order; `None` without any.
+    /// Builds the set from `revisions`, which must be in ascending order. `None` if there are none.
     pub fn of(revisions: impl IntoIterator<Item = i64>) -> Option<RevisionSet> {
         let mut revisions = revisions.into_iter();
         let first = revisions.next()?;
@@ -32,12 +32,13 @@ impl RevisionSet {
         Some(set)
     }
 
-    /// Overlapping ranges count twice.
+    /// Counts the revisions. One that lies in several ranges is counted for each.
     pub(crate) fn count(&self) -> usize {
         self.0.iter().map(|range| range.size_hint().0).fold(0, usize::saturating_add)
     }
 
-    /// Adds a revision. The last range grows if it ends at `previous`: nothing between the two matters.
+    /// Adds `revision`. If the last range ends at `previous`, it is extended instead of starting a new range. The
+    /// caller guarantees that the revisions between `previous` and `revision` are harmless to include.
     pub(crate) fn push(&mut self, previous: i64, revision: i64) {
         match self.0.last_mut() {
             Some(last) if *last.end() == previous => *last = *last.start()..=revision,

@@ -10,7 +10,7 @@ use storage::{Key, KeyRange, RangeEnd};
 
 use crate::{ApiClient, ClientError, one_key, pb, when};
 
-/// A set of keys. The server gets `keys`, and `has` sorts its answer out.
+/// A set of keys. Requests send `keys`, which may match more than the set, so responses must be filtered with `has`.
 #[derive(Clone, Debug)]
 pub struct KeySelection {
     pub keys: pb::Keys,
@@ -19,9 +19,9 @@ pub struct KeySelection {
     pub(crate) container: Option<Bytes>,
     /// The clusters of the store, as far as they are known.
     pub(super) clusters: Arc<[KubeRegistry]>,
-    /// A command for these keys has to name its cluster.
+    /// A suggested command for these keys must name their cluster with `--etcd-prefix`.
     pub(crate) names_cluster: bool,
-    /// Exceptions from the set.
+    /// The keys that `without_deletions_after` has excluded from the set.
     pub(super) spared: Arc<HashSet<Bytes>>,
 }
 
@@ -66,7 +66,7 @@ impl KeySelection {
         KeySelection::key(registry.clone(), registry.key(NAMESPACES, name)).with_contents()
     }
 
-    /// Another key of the same store.
+    /// Selects `key` alone, and keeps this selection's registry and known clusters.
     pub fn of_key(&self, key: Bytes) -> KeySelection {
         KeySelection { keys: one_key(key), container: None, spared: Arc::default(), ..self.clone() }
     }
@@ -100,7 +100,8 @@ impl KeySelection {
         KeySelection { keys, container: Some(self.keys.key), ..self }
     }
 
-    /// For a namespace, the objects of the whole cluster that lie in the same range of keys.
+    /// Widens a namespace to all objects in the range `keys`, by dropping the namespace filter. `None` for other
+    /// selections.
     pub fn widened(&self) -> Option<KeySelection> {
         let keys = pb::Keys { contains: Bytes::new(), namespace: Bytes::new(), ..self.keys.clone() };
         let is_namespace = self.registry.folder(self.container.as_ref()?) == NAMESPACES;
@@ -138,7 +139,8 @@ impl KeySelection {
         self.named_key() == Some(key)
     }
 
-    /// Like `has`, for a key that the server has not chosen by `keys`.
+    /// Like `has`, but also checks that `key` is in the range `keys`. Use it for a key that no request for `keys`
+    /// returned.
     pub(crate) fn covers(&self, key: &Bytes) -> bool {
         let pb::Keys { key: first, range_end, .. } = &self.keys;
         (key == first || (key > first && (key < range_end || range_end[..] == [0]))) && self.has(key)
@@ -152,7 +154,7 @@ impl KeySelection {
         self.container.is_none() && inner.key >= self.keys.key && ends_within
     }
 
-    /// True for a namespace, and for all objects.
+    /// True if the selection is a namespace or covers all objects, so that it includes the dependents of its owners.
     pub fn has_all_dependents(&self) -> bool {
         match &self.container {
             Some(container) => self.registry.folder(container) == NAMESPACES,
@@ -165,7 +167,7 @@ impl KeySelection {
         self.container.as_ref().is_none_or(is_in) && !self.spared.contains(key)
     }
 
-    /// The keys that `without_deletions_after` has left out.
+    /// Returns the number of keys that `without_deletions_after` has left out.
     pub fn spared_count(&self) -> usize {
         self.spared.len()
     }
@@ -185,7 +187,7 @@ impl KeySelection {
 
     /// True if any of the keys has a history.
     pub async fn is_known(&self, client: &ApiClient) -> Result<bool, ClientError> {
-        // The search for its objects may pass all others.
+        // Check the container's own key first, because the search for its objects may scan the whole registry.
         if let Some(container) = &self.container
             && client.first_known(one_key(container.clone())).await?.is_some()
         {
@@ -225,7 +227,8 @@ impl KeySelection {
         escaped_line(self.container.as_ref().unwrap_or(&self.keys.key))
     }
 
-    /// False for the gap of another key, and for a prefix within another namespace.
+    /// True if `gap`, a gap in the kept history, may affect the selection. False for the gap of an unselected key, and
+    /// for that of a prefix within another namespace.
     fn may_be_in(&self, gap: &pb::Gap) -> bool {
         if gap.is_single_key {
             return self.has(&gap.key);
@@ -245,9 +248,10 @@ impl KeySelection {
         }
     }
 
-    /// The gaps of the selection that reach above `from`, without those that every cluster has for its events and leases.
+    /// Returns those of `gaps` that affect the selection and whose history begins after the revision `from`. The gaps
+    /// that every cluster has for its events and leases are left out.
     pub fn notable_gaps<'a>(&'a self, gaps: &'a [pb::Gap], from: i64) -> impl Iterator<Item = &'a pb::Gap> {
-        // The server skips those of the standard prefix, whatever the prefix of this cluster is.
+        // The server skips the events and leases below the standard prefix, whatever the prefix of this cluster is.
         let registries = [self.registry.clone(), KubeRegistry::new(KubeRegistry::STANDARD)];
         let is_routine = move |key: &[u8]| {
             let object = [key, b"x"].concat();
@@ -259,7 +263,8 @@ impl KeySelection {
         })
     }
 
-    /// A line for each revision at which a part of the selection begins, if that is after `from`.
+    /// Describes the gaps of the selection whose history begins after the revision `from`. Adjacent gaps with the same
+    /// revision and reason share one line.
     pub fn gap_notes(&self, gaps: &[pb::Gap], from: i64) -> Vec<String> {
         let gaps: Vec<_> = gaps.iter().filter(|gap| gap.begins > from && self.may_be_in(gap)).collect();
         let note = |same: &[&pb::Gap]| {
@@ -289,7 +294,8 @@ impl KeySelection {
 
 /// What a resolved moment says about the extent of the kept history.
 pub trait HistoryExtent {
-    /// The note for a moment that lay before the kept history, and was answered with its beginning.
+    /// Returns a note for the user if `asked` lay before the kept history, and so resolved to the oldest retained
+    /// revision.
     fn oldest_retained_note(&self, asked: when::When) -> Option<String>;
 
     /// Drops the gaps that hide no deletion.

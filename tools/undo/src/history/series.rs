@@ -1,17 +1,17 @@
-//! Finds the changes without a known author that are a script's series. Each other one gets its own undo.
+//! Finds the changes without a known author that one script made in a series. Each other such change gets its own undo.
 //!
-//! Times are exact only to a second, so a few like writes in one folder may be those of two people. Many are a script's.
-//! If most of them have a name or a value of one pattern, a write that breaks the pattern is somebody else's:
-//! `k1=0 k2=0 timeout=30 k3=0`.
+//! Times are exact only to a second, so a few similar writes in one folder may come from two people. Many similar
+//! writes are taken for a script's. If most of them share a pattern in the key or the value, a write that breaks the
+//! pattern is somebody else's, like `timeout=30` in `k1=0 k2=0 timeout=30 k3=0`.
 
 use std::collections::HashMap;
 
 use super::batch_entry::{BatchEntry, hash};
 use super::batches::PAUSE_MS;
 
-/// Fewer revisions are no series.
+/// The fewest revisions that count as a series.
 const REVISIONS_MIN: usize = 10;
-/// A write that is made this often is a heartbeat, and stays apart from the others in its folder.
+/// A write that is repeated this often on one key is a heartbeat. Heartbeats share no series with other writes.
 const HEARTBEATS_MIN: usize = 3;
 const PATTERN_BYTES_MAX: usize = 64;
 
@@ -28,7 +28,8 @@ pub(super) fn patterns(key: &[u8], value: &[u8]) -> WritePatterns {
     [letters(key), letters(value), hash(value)]
 }
 
-/// Makes each series the author of its entries. They are in the order of their revisions.
+/// Clears the `author` of each unleased entry with `patterns` that belongs to no series, so that it is not batched with
+/// other revisions. `entries` must be in revision order.
 pub(super) fn find_authors(entries: &mut [BatchEntry]) {
     let unknown = Vec::from_iter(entries.iter_mut().filter(|entry| entry.patterns.is_some() && !entry.is_leased));
     let mut writes = HashMap::<_, usize>::new();

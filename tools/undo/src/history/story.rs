@@ -12,7 +12,7 @@ use super::bookkeeping::{self, UNDO_MANAGER};
 use super::facts::text;
 use crate::{pb, when};
 
-/// The name of a field that our tables lack, before its number.
+/// The prefix of the name of a protobuf field that our schema tables lack. The field number follows it.
 pub(crate) const UNKNOWN_FIELD: &str = "unknownField";
 
 /// True for a key below a folder `secrets`, and for a Secret of Kubernetes under any key.
@@ -28,15 +28,17 @@ pub(crate) fn compared(old: &[u8], new: &[u8]) -> ValueChanges {
     changes
 }
 
-/// Finds the edit of a field that is newer than our tables, and is `false` or 0. A readable value lacks such fields, since
-/// a newer apiserver adds some to every object that it writes. So they count only if no other field explains the write.
+/// Adds to `changes` the edits of fields that our schema tables lack, and that are `false` or 0 on one side.
+/// `ReadableValue` omits such fields, since a newer apiserver adds some to every object that it writes. So they are
+/// added only if no other field explains the write.
 fn find_zero_fields(changes: &mut ValueChanges, old: &[u8], new: &[u8]) {
     let is_side_effect = |field: &FieldChange| bookkeeping::is_bookkeeping(field) && !bookkeeping::is_status(field);
     if changes.fields.iter().all(is_side_effect)
         && let [Some(old), Some(new)] = [old, new].map(|side| exact_tree(side).map(ReadableValue::Object))
     {
         for field in ValueChanges::between(Some(&old), &new).fields {
-            // An exact tree has the name of the message behind that of the field.
+            // In the paths of `exact_tree`, a space and the protobuf message's name follow the field's name. Cut them
+            // off.
             if let Some((path, _)) = field.path.rsplit_once(' ').filter(|(path, _)| path.contains(UNKNOWN_FIELD)) {
                 changes.fields.retain(|field| !is_side_effect(field));
                 changes.fields.push(FieldChange { path: path.to_owned(), ..field.clone() });
@@ -155,7 +157,8 @@ impl ChangeStory {
         bookkeeping::is_edit(&others)
     }
 
-    /// The edited fields of an object that is terminating before and after the change, without those of its deletion.
+    /// Returns the edited fields of an object that is terminating both before and after the change. Bookkeeping and the
+    /// fields that a deletion itself changes, such as finalizers, are left out.
     pub(crate) fn edits_in_deletion(&self) -> Vec<&FieldChange> {
         let is_terminating = [&self.old, &self.value].into_iter().all(|side| {
             let object = side.as_ref().and_then(ReadableValue::object);
@@ -196,12 +199,13 @@ impl ChangeStory {
         self.value.as_ref()?.object()?.get("metadata")
     }
 
-    /// `None` for a kind without one, such as a ConfigMap.
+    /// Returns the new version's `metadata.generation`. `None` for a kind without one, such as a ConfigMap.
     pub fn generation(&self) -> Option<i64> {
         self.metadata()?.get("generation")?.as_i64().filter(|generation| *generation > 0)
     }
 
-    /// The apiserver does not store it: it is the key's `mod_revision`, as a string.
+    /// Returns the new version's `resourceVersion`: the key's `mod_revision` as a string. The apiserver does not store
+    /// it.
     fn resource_version(&self) -> Option<String> {
         self.metadata().and(self.change.after.as_ref()).map(|version| version.mod_revision.to_string())
     }

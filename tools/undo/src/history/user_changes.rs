@@ -3,8 +3,9 @@
 //! `history`, the web UI and the undo of revisions all ask here, so an undo reverses exactly the listed changes. The
 //! answer depends only on the store at the change's revision.
 //!
-//! A write to `scale` may name no manager, or an unknown program. It counts as an autoscaler's if a HorizontalPodAutoscaler
-//! had the object as its target, and allowed that number. A named program may also scale such a target to 0.
+//! A write to the `scale` subresource may name no field manager, or an unknown program. It counts as an autoscaler's if
+//! a HorizontalPodAutoscaler targeted the object and allowed the new number of replicas. If a named program scales such
+//! a target to 0, that counts as autoscaling too.
 
 use objects::ReadableValue;
 use rpc_wire::status;
@@ -51,7 +52,7 @@ impl ChangeStory {
 
         let facts = new.or(old).unwrap_or_default();
         let name = registry.parse(key).map_or("", |object| object.name);
-        // A deletion names no tool.
+        // A deletion records no field manager, so use the managers of the deleted object.
         let is_of_person = if is_deletion { facts.is_manual } else { are_manual(&self.changes.authors) };
         let is_of_owner = if is_deletion {
             facts.deleting_owner(folder).is_some()
@@ -70,8 +71,9 @@ impl ChangeStory {
         !is_of_kubernetes
     }
 
-    /// A write to `scale` names no manager if nobody owned the replicas, or a program that is unknown here. It is an
-    /// autoscaler's if one had that target, and allowed that number.
+    /// True if the change only sets `spec.replicas`, and a HorizontalPodAutoscaler targeted the object and allowed the
+    /// new number. Only two kinds of write are checked: one through `scale` by a program that is not a person's tool,
+    /// and one without a field manager, which happens if nobody owned the replicas.
     pub(crate) async fn is_autoscaling(&self, client: &ApiClient, registry: &KubeRegistry) -> Result<bool, Status> {
         let is_scaling = matches!(self.changes.fields.as_slice(), [field] if field.path == REPLICAS);
         if !is_scaling || !(self.changes.authors.is_empty() || has_autoscaler(&self.changes.authors)) {
@@ -87,7 +89,8 @@ impl ChangeStory {
             scalers => scalers?,
         };
         let replicas = object.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(0);
-        // Some autoscalers stop a workload themselves, because a HorizontalPodAutoscaler cannot.
+        // Accept 0 replicas despite `minReplicas`: some autoscalers scale to 0 themselves, because a
+        // HorizontalPodAutoscaler cannot.
         let is_stopped = replicas == 0 && has_autoscaler(&self.changes.authors);
         let mut is_target = false;
         while let Some(found) = scalers.next().await? {

@@ -40,7 +40,7 @@ fn of_their_certificate(error: &CertificateError, trust: &Trust) -> String {
             format!("a CA in its chain or in {cacert} is not valid yet; check the clocks")
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
-            // The library writes `DnsName("a")` and `IpAddress(10.0.0.1)`.
+            // rustls formats the names as `DnsName("a")` and `IpAddress(10.0.0.1)`. Keep only the name or address.
             let bare = |name: &String| {
                 let inner = name.split_once('(').map_or(name.as_str(), |(_, inner)| inner);
                 objects::escaped_line(inner.trim_matches(['"', ')']))

@@ -33,11 +33,12 @@ use tower::{BoxError, ServiceExt};
 pub use starting_member::AWAIT_START;
 use starting_member::MAY_BE_STARTING;
 
-/// How long a server may take to accept a later connection, and to answer a ping.
+/// The interval and the timeout of HTTP/2 keep-alive pings. It is also the lower bound of the connect timeout.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause before the next attempt to reach a server that may be starting.
 const START_PAUSE: Duration = Duration::from_millis(20);
-/// After so long without an answer, the server may be a starting member that holds our connection.
+/// After this long without a response, we suspect a starting member that has accepted the connection but does not serve
+/// it.
 const SILENCE: Duration = Duration::from_millis(200);
 /// The longest body of an HTTP response that is read, in bytes.
 const BODY_BYTES_MAX: usize = 4096;
@@ -52,7 +53,7 @@ const HTTP1: &[u8] = b"http/1.1";
 /// Why an endpoint has given no answer. Each case is one line, without the endpoint's name.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum DialFailure {
-    /// With the member's own words.
+    /// The member is still starting. Contains the "not ready" error from its `/readyz` response.
     #[error("the member is starting or migrating ({0})")]
     Starting(String),
     /// The server has ended the connection before its first frame.
@@ -63,7 +64,8 @@ pub enum DialFailure {
 }
 
 impl DialFailure {
-    /// The failure of our connector in the error of the library above it.
+    /// Finds the `DialFailure` of our connector at the end of the source chain of tonic's `error`. Any other root cause
+    /// becomes `Other`.
     fn of_transport(error: &(dyn std::error::Error + 'static)) -> DialFailure {
         match error.source() {
             Some(source) => DialFailure::of_transport(source),
@@ -82,7 +84,7 @@ pub struct Trust {
     pub flags: &'static DialFlags,
 }
 
-/// The flags that a failure advises, without their dashes.
+/// The names of the flags that error messages tell the user to check, without the leading dashes.
 #[derive(Debug)]
 pub struct DialFlags {
     pub urls: &'static str,
@@ -93,7 +95,7 @@ pub struct DialFlags {
 }
 
 impl DialFlags {
-    /// Those of the commands, which are etcdctl's.
+    /// The flag names of the client commands, which are the same as etcdctl's.
     pub const COMMANDS: &DialFlags =
         &DialFlags { urls: "endpoints", cacert: "cacert", cacert_variable: "ETCDCTL_CACERT", cert: "cert", key: "key" };
 }
@@ -109,7 +111,7 @@ pub struct Target {
     pub typed: String,
     /// The URL, for messages.
     pub name: String,
-    /// Always `http://`: the connector encrypts, unknown to the library above it.
+    /// Always has the scheme `http://`: our connector adds TLS, and tonic does not know of it.
     uri: Uri,
     socket: Option<PathBuf>,
     tls: Option<Arc<ClientConfig>>,
@@ -122,7 +124,7 @@ pub struct Target {
 /// The first HTTP response, and the connection on which it arrived.
 pub struct FirstAnswer {
     pub channel: Channel,
-    /// With the trailers: at a TLS port that also serves HTTP, etcd sends its refusal there.
+    /// The headers and the trailers. At a TLS port that also serves HTTP, etcd sends its gRPC error in the trailers.
     pub headers: HeaderMap,
     /// Empty if the body is too long or incomplete.
     pub body: Bytes,
@@ -137,7 +139,8 @@ impl FirstAnswer {
 }
 
 impl Target {
-    /// Reads an endpoint as etcdctl does: without a scheme, and with `unix:`, a certificate means TLS.
+    /// Parses `endpoint` as etcdctl does. Without a scheme, or with `unix:`, TLS is used if `trust` has a CA or a
+    /// client certificate.
     pub fn new(endpoint: &str, trust: &Trust) -> Result<Target, String> {
         let has_certificate = trust.cacert.is_some() || trust.own.is_some();
         let name = match endpoint.split_once(':') {
@@ -195,8 +198,8 @@ impl Target {
         self.send(|| http::Request::get(path).body(Body::empty()).expect("the path is valid"), timeout).await
     }
 
-    /// Like `ask`, with a call that only a client port answers, and that a member without a leader refuses at once. The
-    /// error is one line.
+    /// Like `ask`, but calls `Maintenance/Status` with the `hasleader` header. Only a client port answers that call,
+    /// and a member without a leader refuses it at once. The error is one line.
     pub async fn probe(&self, timeout: Duration) -> Result<FirstAnswer, String> {
         let call = || {
             let call = http::Request::post("/etcdserverpb.Maintenance/Status").header(CONTENT_TYPE, GRPC);
@@ -307,7 +310,7 @@ impl Target {
         endpoint.connect_with_connector(connector).await
     }
 
-    /// TLS offers only `protocol`.
+    /// Opens the socket, and does the TLS handshake if the target has TLS. `protocol` is the only one offered by ALPN.
     async fn open(&self, protocol: &[u8]) -> Result<Box<dyn Duplex>, DialFailure> {
         let host = self.uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let urls = self.trust.flags.urls;
@@ -350,11 +353,12 @@ impl Target {
         Ok(Box::new(stream))
     }
 
-    /// Connects once more and reads the server's first bytes, which the HTTP/2 library does not show.
-    /// Under TLS 1.3 the refusal of our certificate arrives only then.
+    /// Diagnoses a closed connection: connects again and reads the server's first bytes, which the HTTP/2 library
+    /// hides. Under TLS 1.3, a rejection of our certificate arrives only with that read. Returns `None` if the server
+    /// answers in HTTP/2, or if the new connection cannot be opened.
     async fn why_closed(&self) -> Option<DialFailure> {
         let mut stream = self.open(HTTP2).await.ok()?;
-        // A server that has closed already may have said why.
+        // Ignore write errors: a server that has already closed the connection may have sent its reason, read below.
         drop(stream.write_all(GREETING).await);
         drop(stream.flush().await);
         let mut first = [0; 4];
@@ -385,7 +389,7 @@ impl Target {
     }
 }
 
-/// Adds the body's trailers to `headers`. `None` if the body is too long or incomplete.
+/// Reads `body` and adds its trailers to `headers`. `None` if the body is too long or incomplete.
 async fn read_body(mut body: tonic::body::Body, headers: &mut HeaderMap) -> Option<Bytes> {
     let mut bytes = Vec::new();
     while let Some(frame) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
@@ -398,7 +402,8 @@ async fn read_body(mut body: tonic::body::Body, headers: &mut HeaderMap) -> Opti
     Some(bytes.into())
 }
 
-/// The name that the certificate must have. etcd's sockets are files with names like `localhost:2379`.
+/// Returns the host name that the server's certificate must have for the unix socket at `path`. etcd names its socket
+/// files like `localhost:2379`. Without such a host in the file name, the result is `localhost`.
 fn host_of_socket(path: &str) -> &str {
     let file = path.rsplit('/').next().unwrap_or(path);
     file.split_once(':').map(|(host, _)| host).filter(|host| ServerName::try_from(*host).is_ok()).unwrap_or("localhost")
@@ -429,7 +434,7 @@ fn config(endpoint: &str, trust: &Trust) -> Result<ClientConfig, String> {
     })
 }
 
-/// The cause that says something.
+/// Returns the message of the root cause of `error`. The errors that wrap it say little.
 pub fn innermost(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), innermost)
 }

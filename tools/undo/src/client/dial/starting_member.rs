@@ -1,4 +1,4 @@
-//! Asks a member that turns gRPC clients away what its start waits for. It still answers probes over HTTP/1.
+//! Asks a starting member what it is waiting for. Such a member refuses gRPC, but answers `/readyz` over HTTP/1.
 
 use std::io;
 
@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 /// The advice for the user of a starting server.
 pub const AWAIT_START: &str = "wait until `sternpost health` passes, or name another member in --endpoints; \
                                       if it lasts, the server's log has the cause";
-/// For a server that refuses HTTP/2 and gives no reason, as at a URL that has no health pages.
+/// The message for a server that refuses HTTP/2 and gives no reason, for example at a URL that serves no `/readyz`.
 pub(super) const MAY_BE_STARTING: &str = "the server takes no gRPC connection: either the member is starting or \
                                           migrating, and its log has the cause, or this is not its client port";
 /// The most bytes of a response that are read.
@@ -21,7 +21,7 @@ pub(super) async fn readiness(mut stream: impl AsyncRead + AsyncWrite + Unpin, a
     stream.flush().await?;
 
     let mut response = Vec::new();
-    // A server that closes without TLS's last message has answered all the same.
+    // Ignore read errors: the response is usable even if the server closes without a TLS `close_notify`.
     drop(stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await);
     if !response.starts_with(b"HTTP/1.") {
         return Err(io::ErrorKind::InvalidData.into());
@@ -29,7 +29,8 @@ pub(super) async fn readiness(mut stream: impl AsyncRead + AsyncWrite + Unpin, a
     Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
-/// The refusal of a starting server in such a response, with the stage of its start.
+/// Extracts the "not ready" error, which names the stage of the start, from a `/readyz` response. `None` if there is
+/// none.
 pub(super) fn refusal_in(response: &str) -> Option<String> {
     let opening = status::not_ready("");
     let refusal = response.get(response.find(opening.message())?..)?.lines().next()?;
