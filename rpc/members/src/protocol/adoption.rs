@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use storage::MemberId;
 
-/// An entry of etcd's log. The order is raft's: a log that ends with the greater id has every committed entry of the
-/// other log.
+/// The id of an entry in etcd's Raft log. Ids are ordered as in a Raft election: a log that ends with the greater id
+/// has every committed entry of the other log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EntryId {
     pub term: u64,
@@ -17,7 +17,7 @@ pub struct EntryId {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EtcdStanding {
     pub last: EntryId,
-    /// Its `consistent_index`.
+    /// etcd's `consistent_index`: the last entry that was applied to the member's database.
     pub applied_index: u64,
     /// A defect of this member's data. With one, it supplies the migrated state only if no other member can.
     pub flaw: Option<String>,

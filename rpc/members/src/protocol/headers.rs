@@ -39,7 +39,8 @@ pub(crate) fn write(mut request: Builder, greeting: &PeerGreeting, login: Option
     request
 }
 
-/// Adds the fields from the headers to a packet's greeting. Returns `None` if a header is malformed.
+/// Completes `greeting` with the fields from `headers`, and returns it with the login, if there is one. Returns `None`
+/// if a header is malformed.
 pub(super) fn read(headers: &HeaderMap, greeting: PeerGreeting) -> Option<(PeerGreeting, Option<Login>)> {
     let greeting = PeerGreeting {
         claim: optional_packet(headers, CLAIM)?,

@@ -36,9 +36,10 @@ use rpc_state::traffic::KeyTraffic;
 
 /// The path includes the version of the protocol.
 pub(super) const PATH: &str = "/sternpost/member/1";
-/// A browser does not let a web page send this content type to another origin.
+/// The content type of all requests and answers. Requiring it keeps web pages from calling a member, because a browser
+/// does not let a page send this type to another origin.
 pub(super) const MEDIA_TYPE: &str = "application/x-sternpost-packets";
-/// The most bytes in a packet from an unchecked caller, and in a packet from a member.
+/// The size limits of a packet: `SMALL_BYTES` until the caller has been checked, and `LARGE_BYTES` from a member.
 pub(super) const SMALL_BYTES: usize = 64 << 10;
 pub(super) const LARGE_BYTES: usize = storage::wal::frame::LARGE_FRAME_LEN_MAX;
 /// A request is ended if its greeting has not arrived after this time.
@@ -64,7 +65,7 @@ pub enum PeerQuestion {
     Probe,
     /// The receiver cannot call the sender, and is to send raft's messages in the answer, as `PeerAnswer::Messages`.
     Collect(Lane),
-    /// The receiver's state at a position.
+    /// Asks for hashes of the receiver's state at a log position, to detect a member whose state differs.
     Compare(StateQuestion),
     /// Asks to renew a lease. The receiver checks the caller's permissions itself.
     RenewFor(Caller, LeaseId),
@@ -84,9 +85,9 @@ pub enum PeerQuestion {
     Traffic,
     /// Asks for the receiver's condition, which the web UI shows.
     Condition,
-    /// This member asks the leader whether it may leave service for a snapshot transfer.
+    /// Asks the leader whether the member with this id, the sender, may stop serving clients for a snapshot transfer.
     Leave(MemberId),
-    /// Where the terms of the receiver's log ended.
+    /// Asks for the last committed index of each recent Raft term in the receiver's log.
     Terms,
     /// The requests and watches that the receiver serves, with the rate of conflicts beside each row.
     TrafficAndConflicts,
@@ -109,7 +110,7 @@ pub enum PeerQuestion {
 /// One of the two connections that transport raft's messages to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Lane {
-    /// Heartbeats, votes, confirmations and reads: small messages that must not wait.
+    /// Heartbeats, votes, append responses and ReadIndex messages: small messages that must not wait behind entries.
     Signals,
     /// Entries and proposals, in their order.
     Entries,
@@ -206,7 +207,7 @@ impl PeerRequest {
 pub struct PacketStream {
     body: BodyDataStream,
     reader: PacketReader,
-    /// The bytes that arrived since this was last set to zero.
+    /// The number of bytes that have arrived since the stream's user last reset this counter.
     pub(super) received: u64,
     /// The stream fails when no byte arrives for so long.
     pub(super) silence_max: Option<Duration>,

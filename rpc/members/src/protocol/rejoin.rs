@@ -17,7 +17,7 @@ pub struct RejoinQuestion {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum EntryChange {
-    /// Swaps a member for a learner with its peer URLs.
+    /// Replaces the member `old` with the learner `new`, which gets the same peer URLs.
     Swap {
         old: MemberId,
         new: MemberId,
@@ -46,7 +46,7 @@ pub struct ChangedCluster {
     pub(crate) state_bytes: u64,
 }
 
-/// A server without a member entry, as it describes itself.
+/// How a server with `--rejoin` describes itself while it has no row of its own in a cluster's table of members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Vacancy {
     pub(crate) name: String,

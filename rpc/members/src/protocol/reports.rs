@@ -24,7 +24,7 @@ pub struct MemberCondition {
     pub revision: i64,
     pub used_bytes: u64,
     pub has_leader: bool,
-    /// Why it is out of service or refuses puts, with the next step.
+    /// Why the member is out of service or refuses puts, and what the operator should do.
     pub trouble: Option<String>,
 }
 
@@ -50,7 +50,7 @@ pub struct MemberCertificate {
     pub not_after_seconds: u64,
 }
 
-/// The answer to a renewal.
+/// The answer to a request to renew a lease.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Renewal {
     /// The lease's TTL in seconds; 0 if there is no such lease.
@@ -59,16 +59,17 @@ pub struct Renewal {
     pub revision: Revision,
 }
 
-/// The part of the state that one round compares.
+/// Names the part of the replicated state that the members compare in one round of their consistency check.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StateQuestion {
-    /// The position of the last round.
+    /// The log position at which the previous round compared the state.
     pub(crate) since: Position,
     pub(crate) position: Position,
     pub(crate) first_key: Key,
 }
 
-/// One member's answer. A part is `None` if the member cannot compute it, for example after a restart or a compaction.
+/// One member's answer to a `StateQuestion`. `changes` or `keys` is `None` if the member cannot compute that hash, for
+/// example after a restart or a compaction.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StateAnswer {
     pub(crate) fingerprint: Fingerprint,
@@ -88,6 +89,6 @@ pub enum BackupQuestion {
 pub enum BackupAnswer {
     Report(BackupReport),
     Uploaded(Result<Revision, String>),
-    /// In place of a report: the receiver has not served yet, and knows no timeline.
+    /// Answers `Report` while the receiver is still starting, and so knows no timeline of the backup.
     Starting,
 }

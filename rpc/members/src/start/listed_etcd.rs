@@ -6,7 +6,8 @@ use crate::settings::MemberSettings;
 use crate::start_error::StartError;
 use crate::transport::peer_probe::PeerProbe;
 
-/// Errors: `CannotJoin` if `--initial-cluster` lists a running etcd, and no other program that answers.
+/// Probes the other members in `--initial-cluster`. Fails with `CannotJoin` if an etcd answers, unless a program other
+/// than etcd, such as a Sternpost, answers too.
 pub(super) async fn check_joins_no_etcd(settings: &MemberSettings) -> Result<(), StartError> {
     let probe = async |(name, url): (&String, &String)| {
         (format!("{name} at {url}"), PeerProbe::of(url, &settings.trust, settings.election).await)

@@ -77,7 +77,8 @@ pub(crate) fn lock(
 
     let mut records = OpenRecords::open_beside_corruption(directory, defect.filter(|defect| !defect.needs_new_id()))?;
     check_owner(&records, settings)?;
-    // The first comparison after the resync clears this metric.
+    // A member that awaits a resync had a state that differed from the quorum's. Keep the metric for that set; the
+    // first comparison of states after the resync clears it.
     let was_outvoted = records.store.awaits_state();
     metrics.peers.set_differs(was_outvoted);
     if records.directory.is_member() {

@@ -10,11 +10,13 @@ use storage::fs::FileSystem;
 use storage::wal::LocalWal;
 use tracing::{info, warn};
 
-/// The entries that a start creates, in the order of removal. Guards without an identity would stop the next start.
+/// The files and folders that a start creates, in the order of removal. The placeholders for etcd's `snap` and `wal`
+/// are removed before the identity file, because without that file they would stop the next start.
 const PREPARED: [Entry; 7] =
     [Entry::SnapGuard, Entry::WalFolder, Entry::EtcdMember, Entry::Raft, Entry::Ballast, Entry::Identity, Entry::Lock];
 
-/// The entries that a data directory lacked before the start, in `member/` and beside it.
+/// The files and folders that a start may create and that did not exist before it, in the data directory and in its
+/// `member/`.
 pub(super) struct NewEntries {
     data_dir: PathBuf,
     missing: Vec<PathBuf>,
@@ -55,7 +57,8 @@ impl NewEntries {
         if self.missing.contains(&fixtures) {
             drop(fs.remove_tree(&fixtures));
         }
-        // Empty the folder, which may be a mount point. Its segments are new: no identity is created beside an old WAL.
+        // Delete the WAL segments one by one, because their folder may be a mount point. They are all from this start:
+        // the identity file is new, and none is ever created beside an old WAL.
         let wal = Entry::Raft.path(&dir);
         for segment in fs.list(&wal).unwrap_or_default().iter().filter(|name| LocalWal::owns_file(name)) {
             drop(fs.remove(&wal.join(segment)));

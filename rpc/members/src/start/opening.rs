@@ -24,7 +24,7 @@ use rpc_auth::TokenSettings;
 use rpc_state::metrics::Role;
 use rpc_state::state::ServerState;
 
-/// What a start needs beside the flags about members.
+/// The inputs of a start other than the membership flags, which are in `NodeFlags`.
 pub struct Opening {
     pub dir: PathBuf,
     pub options: Options,
@@ -39,7 +39,8 @@ pub struct Opening {
 }
 
 impl Opening {
-    /// `found` is what the directory had before this start. `new` is the layout of a store that begins with this start.
+    /// Opens the keyspace of a single node, and its peer port if the flags ask for one. `found` is what the directory
+    /// contained before this start. `new` is the directory layout if this start creates the store, else `None`.
     pub(super) fn open_single(
         self,
         flags: &NodeFlags,
@@ -50,7 +51,8 @@ impl Opening {
         self.progress.set_has_peers(false);
         let certificates = Arc::clone(&self.state.metrics.certificates);
         let open_port = || PeerPort::open(flags.member.as_ref().map_err(String::clone)?, &certificates);
-        // The port may create a certificate in the directory, so one with data is locked first.
+        // Opening the peer port may create a certificate in the directory. So only a new store opens the port this
+        // early; a directory with data is locked first.
         let early_port = (flags.listens_alone() && new.is_some()).then(open_port);
         if let (Some(Ok(port)), Ok(settings)) = (&early_port, &flags.member) {
             self.await_calls(port, settings)?;
@@ -67,7 +69,8 @@ impl Opening {
             rearm_force(&self.dir)?;
         }
         if new == Some(Layout::Nested) {
-            // Some installers of etcd pass the `--initial-` flags only to an empty directory.
+            // Store the name and peer URLs for later starts, because some installers of etcd pass the `--initial-`
+            // flags only while the directory is empty.
             StoredRow::of(&row).write_if_chosen(&self.dir)?;
         }
         let row = match stored {
@@ -106,14 +109,15 @@ impl Opening {
     }
 }
 
-/// Logs what the open has done to the files of an earlier release.
+/// Logs the upgrades that opening the directory has applied to the files of an earlier release.
 pub(super) fn report_upgrades(lines: &[String]) {
     for line in lines {
         warn!("{line}");
     }
 }
 
-/// The row of the flags, with the peer URLs of the locked directory.
+/// Returns `row`, which comes from the flags, with its peer URLs replaced by the `stored` ones. If the name has
+/// changed, writes the new name to `dir`, which must be locked.
 fn with_stored_urls(row: MemberRow, stored: &StoredRow, dir: &Path) -> MemberRow {
     let given = StoredRow::of(&row);
     if given.is_chosen() && given.peer_urls.iter().any(|url| !stored.peer_urls.contains(url)) {

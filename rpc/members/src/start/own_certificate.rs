@@ -28,7 +28,8 @@ use crate::start_error::StartError;
 const MARKER: MarkerFile = MarkerFile(Entry::PeersChecked);
 const SETTLED: &str = "A start need not check this member's certificate.\n";
 
-/// Checks the certificate of an existing member, unless the marker file says not to. Blocks; needs a runtime.
+/// Refuses the start if the other members would reject this member's certificate as being for another host. The file
+/// `peers-checked` (see the table above) and `--force-new-cluster` can skip the check. Blocks; needs a runtime.
 pub(super) fn check_once(settings: &MemberSettings, records: &OpenRecords, dir: &Path) -> Result<(), StartError> {
     let marker = MARKER.read(dir)?;
     if marker.as_deref().is_some_and(|text| !text.is_empty()) || settings.force_new_cluster {
@@ -66,7 +67,8 @@ pub(super) fn mark_checked(dir: &Path) {
     }
 }
 
-/// Writes the marker. A restore does so too: the check can be wrong, and must not delay a recovery.
+/// Writes `peers-checked`, which turns the certificate check off. A restore calls this too, because the check can be
+/// wrong, and must not delay a recovery.
 pub(super) fn write_marker(fs: &dyn FileSystem, dir: &Path) -> Result<(), Error> {
     let path = MARKER.path(&locate(fs, dir));
     write_atomic(fs, &path, SETTLED.as_bytes()).map_err(|error| Error::io(format!("write {}", path.display()), &error))

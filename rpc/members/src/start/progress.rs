@@ -11,17 +11,19 @@ pub enum StartStage {
     /// Nothing is known about the directory yet, and it may be another process's.
     #[default]
     Beginning,
-    /// etcd's directory is unchanged. The text says whom this member waits for.
+    /// An in-place migration from etcd waits for other members, and has not changed etcd's directory yet. The text says
+    /// whom this member waits for.
     AwaitingAdopters(String),
     Importing,
     /// `--restore-if-missing` reads the bucket.
     Restoring,
-    /// A new directory listens for calls from a cluster at its peer URLs.
+    /// A server with a new directory listens at its peer URLs, to find out whether a running cluster expects a member
+    /// there.
     AwaitingCallers,
     Inquiring,
-    /// `--rejoin` waits, for this reason.
+    /// A server with `--rejoin` waits for a row of its own in the cluster's table of members. The text is the reason.
     AwaitingMemberEntry(String),
-    /// The start pauses before it retries a fetch or a replacement.
+    /// The start backs off before it retries a snapshot fetch, or asks again to be replaced by a new member.
     Pausing,
     Copying {
         bytes: u64,
@@ -74,7 +76,7 @@ impl StartProgress {
         self.0.send_modify(|report| report.has_peers = has_peers);
     }
 
-    /// Resolves once the start is not in this stage.
+    /// Resolves once the start is in any stage other than `stage`.
     pub async fn left(&self, stage: StartStage) {
         // The wait cannot fail, because `self` has the sender.
         drop(self.0.subscribe().wait_for(|report| report.stage != stage).await);

@@ -26,7 +26,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 static KEPT_LONGER: RareLine = RareLine::new();
 
-/// Empties a locked data directory for a new member. Deletes no data.
+/// Moves the files of a locked data directory into `replaced/` or `diverged/`, so that a new member can start in it.
+/// Deletes no data.
 pub(super) fn set_aside(fs: &dyn FileSystem, dir: &Path) -> Result<(), Error> {
     let folder = Replacement::of(fs, dir).set_aside(seconds_now());
     let folder = folder.map_err(|error| Error::io(format!("move the files of {} aside", dir.display()), &error))?;
@@ -41,7 +42,7 @@ pub(super) fn set_aside(fs: &dyn FileSystem, dir: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// Reports the folders in `diverged/`. Ends when an operator has removed them.
+/// Logs each folder in `diverged/` once, and keeps their number in a metric. Ends when an operator has removed them.
 pub(crate) async fn report_diverged(fs: Arc<dyn FileSystem>, dir: PathBuf, metrics: Arc<Metrics>) {
     let mut reported = Vec::new();
     loop {
@@ -66,7 +67,7 @@ pub(crate) async fn report_diverged(fs: Arc<dyn FileSystem>, dir: PathBuf, metri
     }
 }
 
-/// Deletes the files of replaced members, oldest first. Ends when there are none.
+/// Deletes the folders in `replaced/`, oldest first, each when `await_end` allows it. Ends when all have been handled.
 pub(crate) async fn expire_remains(fs: Arc<dyn FileSystem>, member: Arc<Membership>) {
     let of_listing = Arc::clone(&fs);
     let dir = member.dir.clone();
@@ -90,10 +91,12 @@ pub(crate) async fn expire_remains(fs: Arc<dyn FileSystem>, member: Arc<Membersh
     }
 }
 
-/// Resolves, with the reason, when a folder is to be deleted.
+/// Waits until `files` are to be deleted, and returns the reason for the log: they have expired, or puts need their
+/// space. In both cases the cluster must be healthy.
 async fn await_end(member: &Membership, files: &ReplacedFiles) -> &'static str {
     loop {
-        // A member is published only after its state was compared, and it has no clients before that.
+        // A member publishes itself in the table of members only after its state was compared with the others'. Before
+        // that it has no clients, so offering the space makes no put wait, although the files may not go yet.
         let is_published = member.peers.own.is_published_in(&member.view().table);
         let is_corrupt = member.keyspace.status().alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt);
         let may_go = is_published && !is_corrupt && member.with_health_table(|table| table.do_others_serve());

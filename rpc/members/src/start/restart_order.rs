@@ -30,7 +30,8 @@ pub struct RestartOrder {
     pub has_diverged: bool,
     /// The restarts in a row, this one included.
     pub restarts: u32,
-    /// The peer URLs that other members named in their calls. They may be newer than this member's table.
+    /// The peer URLs that other members gave as their own when they called. They may be newer than those in this
+    /// member's table of members.
     pub heard_urls: Vec<String>,
 }
 
@@ -41,7 +42,8 @@ impl RestartOrder {
         RestartOrder { defect, reason: reason.to_string(), has_diverged: false, restarts: 1, heard_urls: Vec::new() }
     }
 
-    /// `None` unless this process has replaced a member with a defect.
+    /// Reads the order from this process's environment. Returns `None` unless this process is the restart of a member
+    /// with a defect.
     pub fn of_this_process() -> Option<RestartOrder> {
         serde_json::from_str(&std::env::var(RestartOrder::VARIABLE).ok()?).ok()
     }
@@ -51,8 +53,8 @@ impl RestartOrder {
         serde_json::json!(self).to_string()
     }
 
-    /// The pause before the remedy. It doubles, so that a disk that corrupts each snapshot cannot keep the cluster
-    /// busy.
+    /// Returns the pause before the snapshot fetch or the replacement. It is zero at the first restart, and then
+    /// doubles up to a limit, so that a disk that corrupts each snapshot cannot keep the cluster busy.
     pub(super) fn pause(&self, election: Duration) -> Duration {
         let longest = if self.defect.needs_new_id() { REPLACEMENT_PAUSE_MAX } else { SNAPSHOT_PAUSE_MAX };
         match self.restarts {
@@ -63,7 +65,8 @@ impl RestartOrder {
 }
 
 impl NodeFlags {
-    /// The restart that can repair the failure `end` of a start or of a running `node`. A new id needs `--rejoin`.
+    /// Decides whether a restart can repair `end`, the error that ended a start or the running `node`. Returns the
+    /// order for the new process, or `None` if no restart helps. A repair under a new member id needs `--rejoin`.
     pub fn remedy(&self, dir: &Path, end: &StartError, node: Option<&Node>) -> Option<RestartOrder> {
         let member = node.and_then(|node| if let Node::Member(member) = node { Some(member) } else { None });
         let has_others = member.is_some_and(|member| !member.others().is_empty());

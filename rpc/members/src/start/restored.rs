@@ -15,8 +15,10 @@ use crate::settings::{MemberEntry, cluster_id, initial_member_id, short_hash};
 use rpc_net::edge::peer_urls;
 
 impl MemberEntry {
-    /// The member `name` among the initial members, whose peer URLs are sorted. `advertised` is compared with its URLs
-    /// there. Its `cluster` is the id of a cluster that the same initial members begin empty. The error is one line.
+    /// Builds the member entry (cluster id, member id and table of members) of the initial member `name`. The peer URLs
+    /// in `initial_members` must be sorted. `advertised`, if given, must match the URLs listed for `name`. The cluster
+    /// id is the one that these members would get if they bootstrapped an empty cluster. The error is a one-line
+    /// message.
     pub fn among(
         initial_members: &BTreeMap<String, Vec<String>>,
         name: &str,
@@ -46,7 +48,8 @@ impl MemberEntry {
         self.take_recovered(dir, None, options, environment)
     }
 
-    /// Like `take`. With `recovered`, the cluster raises its revision above that state before it serves.
+    /// Like `take`. If `recovered` is set, the cluster raises its revision above that of the recovered state before it
+    /// serves.
     pub fn take_recovered(
         &self,
         dir: &Path,
@@ -68,7 +71,8 @@ impl MemberEntry {
     }
 }
 
-/// The id of a cluster that goes on from a state of another, with terms that begin anew.
+/// Derives the id of a new cluster that starts from existing data, and whose Raft terms begin anew. The id is a hash of
+/// the id `cluster` and of `state`, the digest of that data.
 pub fn successor_id(cluster: u64, state: Digest) -> u64 {
     short_hash(&[&cluster.to_be_bytes()[..], &state.0].concat())
 }

@@ -26,7 +26,7 @@ use crate::settings::{MemberEntry, MemberSettings, NodeFlags};
 use crate::start_error::StartError;
 use crate::stored_row::StoredRow;
 
-/// Why `--initial-cluster-state=existing` does not start.
+/// The error message for a directory without data under `--initial-cluster-state=existing`.
 const NOTHING_EXISTS: &str = "it holds no keyspace, and --initial-cluster-state=existing says that there is one; \
                               is its volume mounted, and is --data-dir right? With --initial-cluster-state=new an \
                               empty one is created";
@@ -50,7 +50,8 @@ pub trait BackupSource {
     /// Fills the directory from the backup, if there is one.
     fn restore(&self, opening: &Opening) -> Result<(), StartError>;
 
-    /// Why no empty store may begin in `dir`, if the bucket has the backup of a store.
+    /// Returns an error message if the bucket has the backup of a store, in which case no empty store may begin in
+    /// `dir`.
     fn bootstrap_refusal(&self, dir: &Path) -> Option<String>;
 }
 
@@ -59,7 +60,8 @@ pub trait EtcdSource {
     /// `--adopt-etcd-data`.
     fn is_wanted(&self) -> bool;
 
-    /// True if the user has typed that flag, and so says that there is data. An image sets it for new stores too.
+    /// True if the user has given `--adopt-etcd-data` on the command line, and so says that there is data. The
+    /// environment variable does not count, because container images set it for new stores too.
     fn expects_data(&self) -> bool;
 
     /// True if `--wal-dir` contains a file of etcd's WAL.
@@ -68,22 +70,23 @@ pub trait EtcdSource {
     /// Migrates etcd's data in place. Needs a runtime.
     fn adopt(&self, opening: &Opening, flags: &NodeFlags) -> Result<(), StartError>;
 
-    /// The refusal of etcd's folder with a WAL and without a database file.
+    /// Builds the error for an etcd directory that has a WAL but no database file.
     fn database_missing(&self, dir: &Path) -> StartError;
 }
 
 /// One start of a single node or a member.
 pub struct Start<'a> {
-    /// `--data-dir`. Each step finds the folder with our files in `opening.dir`.
+    /// The value of `--data-dir`. Our files are in it or in its `member/`; `opening.dir` is set to the right folder
+    /// before each step.
     data_dir: PathBuf,
     opening: Opening,
     flags: NodeFlags,
     adoption: &'a dyn EtcdSource,
     backup: Option<&'a dyn BackupSource>,
     facts: StartFacts,
-    /// From `CheckFormerStore`.
+    /// The error message if the step `CheckFormerStore` has found a backup or remains of an earlier store.
     former_store_refusal: Option<String>,
-    /// From `OpenWal`.
+    /// The locked directory and its Raft log, once the step `OpenWal` has run.
     locked: Option<LockedMember>,
 }
 
@@ -116,7 +119,8 @@ impl<'a> Start<'a> {
         }
     }
 
-    /// `row` is what `MemberList` shows of a single node. Blocks; needs a runtime.
+    /// Runs the steps of the start, and returns the single node or member that they have started. `row` is what
+    /// `MemberList` shows if it is a single node. Blocks; needs a runtime.
     pub fn run(self, row: MemberRow) -> Result<Node, StartError> {
         let fs = Arc::clone(&self.opening.environment.fs);
         let dir = self.data_dir.clone();
@@ -128,7 +132,7 @@ impl<'a> Start<'a> {
             if matches!(error, StartError::CannotJoin(_)) {
                 new_entries.remove(fs.as_ref());
             }
-            // An open that fails reports none of its upgrade's steps.
+            // Warn here, because a failed open does not log the upgrades that it has already applied to the files.
             if was_old && !storage::upgrade::is_due(fs.as_ref(), &dir) {
                 warn!("the start has failed after it began to upgrade the files; 0.8.0 opens them, and 0.5.0 does not");
             }
@@ -161,7 +165,7 @@ impl<'a> Start<'a> {
                 StartStep::Serve => {
                     let settings = self.flags.member.map_err(StartError::Refused)?;
                     let locked = self.locked.expect("OpenWal has run");
-                    // Raft's log has the peer URLs from here on.
+                    // Delete the file with the single node's peer URLs, because Raft's log has them from here on.
                     MarkerFile(Entry::OwnMember).remove(&self.opening.dir)?;
                     return member::serve(self.opening, settings, locked).map(Node::Member);
                 }
@@ -220,7 +224,7 @@ impl<'a> Start<'a> {
             StartStep::LeaveCluster => member::leave_cluster(opening, self.flags.member.as_ref().ok())?,
             StartStep::AwaitCallers => {
                 let settings = member_settings(&mut self.flags)?;
-                // `OpenWal` reports a port that cannot be opened.
+                // Ignore a peer port that cannot be opened, because the step `OpenWal` reports that error.
                 if let Ok(port) = PeerPort::open(settings, &opening.state.metrics.certificates) {
                     opening.await_calls(&port, settings)?;
                     Handle::current().block_on(port.close());
@@ -239,7 +243,8 @@ impl<'a> Start<'a> {
             }
             StartStep::Prepare(LogStep::CheckForce) => self.facts.may_force = !is_force_spent(dir)?,
             StartStep::Prepare(step) => {
-                // The warning also explains a refusal by members that have migrated.
+                // Check before these steps, which begin an empty store. Members that have migrated from etcd may refuse
+                // this one during the step, and the check's warning about missing etcd data then explains why.
                 let member_entry = self.flags.member.as_ref().ok().and_then(|settings| settings.member_entry.as_ref());
                 if step == LogStep::Bootstrap
                     || (step == LogStep::TakeMemberEntry && member_entry.is_some_and(MemberEntry::is_in_new_cluster))

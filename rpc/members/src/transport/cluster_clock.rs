@@ -12,9 +12,9 @@ use storage::{Clock, MemberId};
 
 /// A clock whose time of day is the median of this machine's and the other members'.
 ///
-/// Of two middle values it takes the earlier one. The time of kept history goes back only if the later one is behind it
-/// too, so a slow clock does no harm. A member with a leader has received a peer's time, so it knows a second clock
-/// before it writes its first frame.
+/// With an even number of clocks, it takes the earlier of the two middle values. The timestamps of kept history go back
+/// only if the later middle value is behind them too, so one slow clock does no harm. A member with a leader has
+/// received a peer's time, so it knows a second clock before it writes its first WAL frame.
 #[derive(Debug)]
 pub(crate) struct ClusterClock {
     own: Arc<dyn Clock>,
@@ -23,7 +23,8 @@ pub(crate) struct ClusterClock {
     is_unconfirmed: AtomicBool,
 }
 
-/// The clock of another member. It stays valid while that member is down, and when this machine's clock jumps.
+/// One reading of another member's clock. It is advanced with the local monotonic clock, so it stays valid while that
+/// member is down, and when this machine's wall clock jumps.
 #[derive(Clone, Copy, Debug)]
 struct ClockReading {
     wall_ms: u64,
@@ -41,7 +42,7 @@ impl ClusterClock {
         ClusterClock { own, readings: Mutex::default(), is_unconfirmed: AtomicBool::new(false) }
     }
 
-    /// Distrusts this machine's clock until another member's is known.
+    /// Makes `wall_ms` return 0 until another member's clock is known, because this machine's clock alone may be wrong.
     pub(crate) fn await_second_clock(&self) {
         self.is_unconfirmed.store(true, Ordering::Relaxed);
     }
@@ -78,7 +79,8 @@ impl ClusterClock {
         own_ms.wrapping_sub(lower_median(clocks)).cast_signed()
     }
 
-    /// Lists all clocks. `adjust` gets each other member's reading and current time, and returns the time to list.
+    /// Lists the current time of each other member's clock, and `own_ms`. `adjust` gets each other member's reading and
+    /// its time advanced to now, and returns the time to list.
     fn clocks_with(&self, own_ms: u64, adjust: impl Fn(&ClockReading, u64) -> u64) -> Vec<u64> {
         let now = self.own.monotonic();
         let advanced = |reading: &ClockReading| {

@@ -108,7 +108,8 @@ pub(super) fn host(uri: &Uri) -> &str {
     uri.host().unwrap_or_default().trim_matches(['[', ']'])
 }
 
-/// A connection is dead if no keep-alive arrives for this long. Unlike pings, those never wait behind other data.
+/// Returns how long a connection may go without a keep-alive before it counts as dead. Unlike HTTP/2 pings, keep-alives
+/// never wait behind other data.
 pub(crate) fn silence_max(settings: &MemberSettings) -> Duration {
     6 * settings.election.max(Duration::from_secs(1))
 }
@@ -136,7 +137,8 @@ pub(super) async fn call(
     answers(response.map(Body::new))
 }
 
-/// A request with its first packet.
+/// Builds the HTTP request for `question`. Its body is the first packet: `greeting` with the current time, and
+/// `question`.
 pub(super) fn request(greeting: PeerGreeting, question: &PeerQuestion, login: Option<&Login>) -> Request<Vec<u8>> {
     let request = headers::write(Request::post(PATH).header(CONTENT_TYPE, MEDIA_TYPE), &greeting, login);
     let first = cluster::packet(&(PeerGreeting { wall_ms: SystemClock::new().wall_ms(), ..greeting }, question));

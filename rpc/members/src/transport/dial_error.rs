@@ -46,8 +46,8 @@ impl DialError {
         matches!(self, DialError::Other(cause) if is_barred(cause))
     }
 
-    /// True if this failure says more than an earlier one. A refused certificate appears at random with or without its
-    /// reason, so the form without it adds nothing.
+    /// True if this error is worth logging after `earlier`. A refused certificate appears at random as
+    /// `CertificateRefused` or as `ClosedUnanswered`, so the latter adds nothing after the former.
     pub(super) fn adds_to(&self, earlier: &DialError) -> bool {
         self != earlier && !matches!((self, earlier), (DialError::ClosedUnanswered, DialError::CertificateRefused(_)))
     }
@@ -55,7 +55,8 @@ impl DialError {
 
 impl From<String> for DialError {
     fn from(line: String) -> DialError {
-        // Every restart of a peer ends its open connections this way, so do not suspect a certificate.
+        // Every restart of a peer ends its open connections without TLS's `close_notify`. So report a plain close, and
+        // do not suggest a certificate problem.
         if line.contains("close_notify") {
             return DialError::Other("it closed the connection".to_owned());
         }

@@ -64,7 +64,8 @@ impl EagerTask {
 }
 
 impl EagerHandle {
-    /// Calls `give`, and polls the task unless another thread is polling. Never waits.
+    /// Calls `give`, which hands work to the task, and then polls the task on this thread unless another thread is
+    /// polling it. Never waits.
     pub(super) fn run_after<T>(&self, give: impl FnOnce() -> T) -> T {
         let Some(task) = self.0.upgrade() else { return give() };
         let Some(mut running) = task.running.try_lock() else { return give() };

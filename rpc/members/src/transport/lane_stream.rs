@@ -21,7 +21,7 @@ use super::eager_task::EagerTask;
 use crate::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerGreeting, PeerQuestion};
 use crate::settings::MemberSettings;
 
-/// The receiver of a lane.
+/// The member to which one lane of Raft's messages is sent, and how to call it.
 pub(super) struct LaneTarget<'a> {
     pub(super) url: &'a str,
     pub(super) greeting: PeerGreeting,
@@ -65,7 +65,8 @@ pub(super) async fn send_all(
     }
 }
 
-/// Takes a packet only while the receiver's window is open, so that the others wait in the lane's bounded queue.
+/// Writes `packets` to the request body. Waits while the receiver's HTTP/2 flow-control window is closed, so that
+/// further messages stay in the lane's bounded queue.
 async fn write_packets(mut body: SendStream<Bytes>, packets: impl Stream<Item = Vec<u8>>) -> Option<Infallible> {
     let mut packets = pin!(packets);
     loop {
@@ -107,7 +108,8 @@ fn as_body(mut received: RecvStream) -> Body {
     }))
 }
 
-/// Pings whenever no keep-alive has arrived for `silence`.
+/// Sends an HTTP/2 ping whenever no keep-alive has arrived for `silence`; `signs` is notified of each keep-alive. Fails
+/// if a ping gets no answer within `ping_timeout`.
 async fn ping_in_silence(
     mut pings: PingPong,
     signs: &Notify,

@@ -18,16 +18,17 @@ use crate::settings::MemberSettings;
 /// How long `close` waits for open connections. The ports are freed before that wait.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What a server answers at its peer URLs in one phase of its life.
+/// Answers the requests at the peer URLs. Each phase of a server, such as waiting to join or running as a member, has
+/// its own handler.
 pub trait PeerHandler: Send + Sync + 'static {
-    /// The packets of the answer.
+    /// Answers `request`, and returns the response body, which consists of packets.
     fn handle(self: Arc<Self>, request: PeerRequest) -> impl Future<Output = Body> + Send;
 
     /// Reports a call from a running etcd, which is then refused with 404. May block.
     fn hear_etcd(&self, _caller: &PeerGreeting) {}
 }
 
-/// The served peer URLs. Dropping it closes them.
+/// The HTTP server at the peer URLs. Dropping it closes the ports.
 #[derive(Debug)]
 pub struct PeerListener {
     stop: watch::Sender<bool>,

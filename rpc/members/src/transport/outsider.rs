@@ -14,7 +14,8 @@ use crate::protocol::{
 };
 use crate::settings::{MemberSettings, PeerTrust};
 
-/// The election timeouts that a question or a change may take. A change includes a call back and a roll call.
+/// The time limits of a question and of a membership change, in election timeouts. A change takes longer, because the
+/// leader calls a replacing server back, and checks that the voters that the change needs answer.
 const QUESTION_ELECTIONS: u32 = 3;
 const CHANGE_ELECTIONS: u32 = 10;
 
@@ -116,7 +117,8 @@ impl<'a> Outsider<'a> {
         Err(ChangeFailure::NotNow(of_leader(why)))
     }
 
-    /// The answer at the first URL that gives one.
+    /// Sends `question` to each of `urls` in turn, and returns the first answer, or else the last error. `elections` is
+    /// the time limit for each URL, in election timeouts of at least a second.
     async fn ask(
         self,
         urls: &[String],

@@ -62,7 +62,7 @@ async fn call(url: &str, trust: &PeerTrust, limit: Duration) -> io::Result<PeerP
     asked.or_else(PeerProbe::of_tls_failure)
 }
 
-/// Asks as a bootstrapping etcd does, and reads only the head of the answer.
+/// Sends `GET /members`, as a bootstrapping etcd does, and tells from the response headers whether an etcd answers.
 async fn ask_for_members(mut stream: impl AsyncRead + AsyncWrite + Unpin, authority: &str) -> io::Result<PeerProbe> {
     let request = format!("GET /members HTTP/1.1\r\nHost: {authority}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;

@@ -106,7 +106,9 @@ impl Bootstrap<'_> {
         std::thread::sleep(pause);
     }
 
-    /// Learns the leader and the newest table. Members that have moved or were replaced are found through the flags and `heard_urls`.
+    /// Asks the other members, and updates `known` with the leader and the newest table of members. If none reports a
+    /// leader, also asks at `heard_urls` and at the URLs in `--initial-cluster`, which finds members that have moved or
+    /// were replaced.
     fn survey(&self, known: &mut ClusterReport, heard_urls: &[String]) -> Result<(), StartError> {
         let inquiry = self.inquiry();
         let others = inquiry.others(&known.table);
@@ -165,7 +167,8 @@ impl Bootstrap<'_> {
         Ok(received)
     }
 
-    /// Why a member's snapshot would not fit on this volume. Checking first avoids a transfer that fails at its end.
+    /// Returns an error message if the snapshot of `source` would not fit on this volume, even after orphaned value
+    /// files are deleted. Checking first avoids a transfer that fails at its end.
     fn lack_of_space(&self, source: &PeerAddress) -> Result<Option<String>, StartError> {
         let reply = self.inquiry().ask(source, &PeerQuestion::StateBytes, self.settings.election)?;
         // If the member does not answer, the caller's next question reports that.

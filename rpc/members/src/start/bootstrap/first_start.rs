@@ -34,7 +34,8 @@ pub(crate) fn check_alone(settings: &MemberSettings) -> Result<(), StartError> {
 }
 
 impl Bootstrap<'_> {
-    /// Makes the directory a member's. `begin` chooses its ids, and writes the beginning of its log.
+    /// Turns an empty or a single node's directory into a member's. `begin` chooses the cluster id and the member id,
+    /// and writes the beginning of the Raft log.
     pub(super) fn become_member(
         &mut self,
         begin: impl FnOnce(&mut Self) -> Result<(), StartError>,
@@ -78,7 +79,8 @@ impl Bootstrap<'_> {
                      data directory, and start it again"
                 );
             }
-            // Believe this unproven refusal, because a directory that has never run has nothing to lose.
+            // The other member says that this one was removed. Stop without further proof, because a directory that has
+            // never run has nothing to lose.
             if let Ok(PeerReply { first: PeerAnswer::Refused(PeerRefusal::BothRemoved), .. }) = reply {
                 return Err(Departure::Removed.into());
             }
@@ -124,7 +126,8 @@ impl Bootstrap<'_> {
         })
     }
 
-    /// Takes the member entry that `--rejoin` has found.
+    /// Adopts the cluster id, member id and table of members that `--rejoin` has found. In a new cluster this begins an
+    /// empty Raft log; otherwise it fetches a snapshot.
     pub(super) fn take_member_entry(&mut self) -> Result<(), StartError> {
         let member_entry = self.settings.member_entry.clone().expect("an earlier step has found it");
         self.records.own.cluster = member_entry.cluster;
@@ -184,7 +187,8 @@ impl Bootstrap<'_> {
         )))
     }
 
-    /// The member of a table that has this server's peer URLs, in whichever spelling.
+    /// Finds the member of `table` that has this server's peer URLs. If none spells them the same way, compares the
+    /// resolved addresses.
     fn own_id(&self, table: &MemberTable) -> Option<MemberId> {
         let own = &self.settings.peer_urls;
         let listed = self.settings.initial_cluster.get(&self.settings.name);

@@ -30,13 +30,14 @@ const SPENT: &str = "--force-new-cluster has been used or refused, and has no ef
                      A start without the flag deletes the file.\n";
 const BEGUN: &str = "--force-new-cluster was interrupted. The next start completes it, or forgets it.\n";
 
-/// True if the flag was given at an earlier start too, and so has no effect.
+/// True if an earlier start has used up `--force-new-cluster`, so that the flag has no effect. False in a copy of the
+/// directory that was made since.
 pub(crate) fn is_force_spent(dir: &Path) -> Result<bool, StartError> {
     let path = MarkerFile(Entry::Forced).path(dir);
     let Some(text) = MarkerFile(Entry::Forced).read(dir)?.filter(|text| text != BEGUN) else { return Ok(false) };
     match text.lines().last().and_then(|line| serde_json::from_str::<FileId>(line).ok()) {
         Some(id) if id.is_of(&path) => {}
-        // Releases up to 0.9.0 wrote no id.
+        // Releases up to 0.9.0 wrote no file id. Add it now, unless the file's times show that it is a copy.
         None if !was_created_after_its_last_write(&path) => append_id(&path),
         Some(_) | None => {
             warn!("--force-new-cluster acts again, because the directory was copied since its last use");
@@ -54,13 +55,14 @@ pub(crate) fn is_force_spent(dir: &Path) -> Result<bool, StartError> {
 /// True if the file was created after its last write, which reveals a copy that has kept the modification times.
 fn was_created_after_its_last_write(path: &Path) -> bool {
     let lead = || path.metadata().ok().and_then(|file| file.created().ok()?.duration_since(file.modified().ok()?).ok());
-    // Some file systems round the time of a write.
+    // Require a difference of 2 seconds, because some file systems round the modification time.
     lead().is_some_and(|lead| lead.as_secs() >= 2)
 }
 
-/// Refuses if other members answer that are a quorum together with this one.
+/// Refuses `--force-new-cluster` if the other members that answer form a quorum together with this one.
 ///
-/// The refusal spends the flag. Otherwise a supervisor would retry until the others happen to be down.
+/// The refusal also disables the flag for later starts. Otherwise a supervisor would retry until the others happen to
+/// be down.
 pub(crate) fn refuse_if_quorum_answers(
     inquiry: &Inquiry<'_>,
     own_table: &MemberTable,
@@ -96,19 +98,21 @@ pub(crate) fn begin_force(dir: &Path) -> Result<(), StartError> {
     Ok(MarkerFile(Entry::Forced).write(dir, BEGUN)?)
 }
 
-/// True while a force has yet to raise the revision, or to mark the store for that.
+/// True if `--force-new-cluster` has begun, and has yet to raise the revision or to mark the store for that raise.
 pub(crate) fn is_force_begun(dir: &Path) -> Result<bool, StartError> {
     Ok(MarkerFile(Entry::Forced).read(dir)?.is_some_and(|text| text == BEGUN))
 }
 
-/// Disables the flag until a start omits it. A later start could mistake members that are booting for lost ones.
+/// Disables `--force-new-cluster` until a start omits the flag. Otherwise a later start could mistake members that are
+/// booting for lost ones, and remove them.
 pub(crate) fn spend_force(dir: &Path) -> Result<(), StartError> {
     MarkerFile(Entry::Forced).write(dir, SPENT)?;
     append_id(&MarkerFile(Entry::Forced).path(dir));
     Ok(())
 }
 
-/// Appends the file's own id to it. A failure is only logged: the flag stays spent, and the next start tries again.
+/// Appends the `FileId` of the file `forced` to that file, so that a copy can be recognised. A failure is only logged:
+/// the flag stays spent, and the next start tries again.
 fn append_id(path: &Path) {
     let append = || {
         let line = format!("{}\n", serde_json::to_string(&FileId::of(path)?)?);
@@ -135,8 +139,9 @@ pub(crate) fn rearm_force(dir: &Path) -> Result<(), StartError> {
     if is_force_begun(dir)? { Ok(()) } else { Ok(MarkerFile(Entry::Forced).remove(dir)?) }
 }
 
-/// Finishes an open force, if there is one. If the force has removed the other members, this marks the store for a
-/// raise of its revision, and spends the flag. Otherwise it forgets the force.
+/// Finishes a `--force-new-cluster` that has begun, if there is one. If the other members have been removed, this marks
+/// the store for a raise of its revision, and spends the flag. Otherwise it deletes the file `forced`, as if the force
+/// had never begun.
 pub(crate) fn end_force(directory: &MemberDirectory, store: &RaftStore, dir: &Path) -> Result<(), StartError> {
     if !is_force_begun(dir)? {
         return Ok(());

@@ -43,7 +43,7 @@ pub(super) struct PeerReply {
 pub(super) type OfOneUrl<T> = Result<T, DialError>;
 
 impl PeerReply {
-    /// Why this is not the answer that was asked for.
+    /// Builds the error for a reply whose first packet is a refusal, or is otherwise not the expected answer.
     pub(super) fn complaint(&self) -> DialError {
         DialError::Other(match self.first {
             PeerAnswer::Refused(refusal) => format!("it refuses this member: {refusal}"),
@@ -68,14 +68,16 @@ impl Inquiry<'_> {
         urls.map(|(id, url)| PeerAddress { id, url, table: Rc::clone(&shared) }).collect()
     }
 
-    /// Asks one member. Errors: `Departed` if that member knows that this one must not run.
+    /// Asks one member. The outer error is `Departed`: that member's refusal shows that this one must not run. The
+    /// inner error is a failed call.
     pub(super) fn ask(
         &self,
         to: &PeerAddress,
         question: &PeerQuestion,
         time_limit: Duration,
     ) -> Result<OfOneUrl<PeerReply>, StartError> {
-        // Send edition 0. A newer table that this start has only heard of must not make the receiver accept it.
+        // Send 0 as the edition (version) of the table of members. A receiver accepts an unknown caller with a newer
+        // edition, and this start may only have heard of `to.table` from another member.
         let greeting = PeerGreeting { edition: 0, ..self.own.addressed(to.id, &to.table, &self.settings.token) };
         let reply = self.call(&to.url, greeting, question, time_limit);
         if let Ok(PeerReply { first: PeerAnswer::Refused(refusal), .. }) = &reply
@@ -104,7 +106,8 @@ impl Inquiry<'_> {
         matches!(reply, Ok(PeerReply { first: PeerAnswer::IsFounding(true), .. }))
     }
 
-    /// True for the table of a member that was forced by mistake. It has the highest edition, but must be ignored.
+    /// True if `table` comes from a member that was started with `--force-new-cluster` by mistake, while a quorum went
+    /// on without it. Such a table has the highest edition, but must be ignored.
     pub(super) fn is_overruled(&self, table: &MemberTable) -> bool {
         table.removed.contains(&self.own.from) && self.overruled().iter().any(|id| table.members.contains_key(id))
     }
@@ -120,7 +123,8 @@ impl Inquiry<'_> {
         question: &PeerQuestion,
         time_limit: Duration,
     ) -> OfOneUrl<PeerReply> {
-        // A ping's answer waits behind a snapshot as it does behind entries, so use that lane's long ping timeout.
+        // Use the long ping timeout of `Lane::Entries` for a snapshot, because the answer to an HTTP/2 ping waits
+        // behind the snapshot's data.
         let lane = if matches!(question, PeerQuestion::State) { Lane::Entries } else { Lane::Signals };
         within(time_limit, async {
             let channel = dial::channel(url, &self.settings.trust, self.settings.election, lane)?;

@@ -29,7 +29,7 @@ use crate::settings::MemberSettings;
 use crate::start_error::StartError;
 use rpc_state::metrics::Metrics;
 
-/// A locked directory with its log.
+/// A member's locked data directory with its open Raft log.
 pub struct OpenRecords {
     pub(crate) directory: MemberDirectory,
     pub(crate) store: RaftStore,
@@ -67,7 +67,7 @@ impl OpenRecords {
         Ok(OpenRecords { directory, store: RaftStore::open(log).map_err(error_of_log)?, own, corrupt_file })
     }
 
-    /// Finds a missing value file before the start has changed anything.
+    /// Fails if a value file is missing. This runs before the start has changed anything.
     fn check_value_files(&self) -> Result<(), StartError> {
         let has_others = self.store.table().members.len() > 1;
         self.directory
@@ -79,7 +79,7 @@ impl OpenRecords {
         LogState::of(&self.directory, &self.store)
     }
 
-    /// True if the log continues the database file.
+    /// True if the Raft log continues the database file, so that the member can start without a snapshot.
     fn can_go_on(&self) -> Result<bool, Error> {
         Ok(self.state()? == LogState::Whole)
     }
@@ -95,7 +95,7 @@ fn error_of_log(error: Error) -> StartError {
     }
 }
 
-/// The preparation of one start. Its methods block, and need a runtime.
+/// Runs the steps that prepare a member's locked directory for Raft. Its methods block, and need a runtime.
 pub struct Bootstrap<'a> {
     pub records: &'a mut OpenRecords,
     pub dir: &'a Path,
@@ -126,7 +126,8 @@ impl Bootstrap<'_> {
         }
     }
 
-    /// Reports whether this member has peers. An empty table counts as yes: it is yet to be fetched from a peer.
+    /// Records in `progress` whether this member has peers. An empty table of members counts as yes, because the table
+    /// is yet to be fetched from a peer.
     pub fn report_peers(&self) {
         self.progress.set_has_peers(self.records.store.table().members.len() != 1);
     }

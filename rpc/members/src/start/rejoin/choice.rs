@@ -21,19 +21,21 @@ pub(super) struct Neighbour {
 
 #[derive(Debug)]
 pub(super) enum Choice {
-    /// Bootstrap the cluster of this table.
+    /// Bootstrap a new cluster with the cluster id, member id and initial members in this entry.
     Bootstrap(MemberEntry),
-    /// Take this member entry, which was made for this directory.
+    /// Join under the member id in this entry, without a membership change. The id was made for this directory, or is
+    /// that of a newly added second voter, without which the cluster has no quorum.
     Take(MemberEntry),
-    /// `member add` has made the entry. Take it if no other directory has run under its id; otherwise swap it.
+    /// `member add` has added the learner `old` at this server's peer URLs. Join as `old` if no other directory has run
+    /// under that id; otherwise ask the leader to replace `old` with `new`.
     TakeIfUnheard { cluster: ClusterReport, old: MemberId, new: MemberId },
-    /// Ask the leader to swap the member at this server's URLs.
+    /// Ask the leader to replace `old`, the member at this server's peer URLs, with the learner `new`.
     Swap { cluster: ClusterReport, old: MemberId, new: MemberId },
     /// Wait, for this one-line reason.
     Wait(String),
 }
 
-/// A server without a member entry.
+/// This server, while it has no row of its own in a cluster's table of members.
 pub(super) struct Applicant<'a> {
     pub(super) own: &'a Vacancy,
     pub(super) peer_urls: &'a [String],
@@ -93,7 +95,8 @@ impl Applicant<'_> {
         }
     }
 
-    /// This server's member entry in a new cluster, or why it bootstraps none now.
+    /// Builds this server's member entry (cluster id, member id and initial members) for a new cluster. The error says
+    /// why this server must not bootstrap one now.
     fn initial_members(&self, neighbours: &[Neighbour]) -> Result<MemberEntry, String> {
         let id = IdSeed(self.own.seed).initial_member_id();
         let mut initial_members = vec![(id, self.peer_urls.to_vec())];

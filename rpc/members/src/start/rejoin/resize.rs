@@ -25,11 +25,11 @@ pub struct Resize {
     /// The sorted peer URLs of each wanted voter, by name.
     pub members: BTreeMap<String, Vec<String>>,
     pub trust: PeerTrust,
-    /// If set, a cluster with another token is not changed.
+    /// The expected `--initial-cluster-token`. If set, a cluster with another token is not changed.
     pub token: Option<String>,
     pub login: Option<Login>,
     pub timeout: Duration,
-    /// Succeed if no host of the list exists.
+    /// If true, the run succeeds without a change when none of the host names in `members` exists in DNS.
     pub allows_absence: bool,
 }
 
@@ -91,7 +91,8 @@ impl Resize {
         true
     }
 
-    /// Makes one change at most. Of the voters, it removes only `confirmed` ones.
+    /// Asks the listed servers for the cluster's members, and makes at most one membership change. Removes a voter only
+    /// if it is in `confirmed`. An error means that a retry may help.
     async fn step(&self, confirmed: &BTreeSet<MemberId>) -> Result<ResizeOutcome, String> {
         let outsider = Outsider {
             trust: &self.trust,
@@ -140,7 +141,8 @@ impl Resize {
         Ok(ResizeOutcome::Done(self.summary(&cluster)))
     }
 
-    /// The refusal if a listed name belongs to a member with other URLs. Following the list would remove that member.
+    /// Returns an error message if a listed name belongs to a member with other peer URLs. Following the list would
+    /// remove that member.
     fn misspelling(&self, cluster: &ClusterReport) -> Option<String> {
         cluster.table.members.keys().find_map(|id| {
             let name = &cluster.table.published(*id)?.name;
@@ -152,7 +154,8 @@ impl Resize {
         })
     }
 
-    /// The refusal if a listed URL belongs to a member with another name. The list may be meant for another cluster.
+    /// Returns an error message if listed peer URLs belong to a member with another name. The list may be meant for
+    /// another cluster.
     fn misnomer(&self, cluster: &ClusterReport) -> Option<String> {
         self.members.iter().find_map(|(listed, urls)| {
             let name = &cluster.table.published(cluster.member_at(urls)?)?.name;
@@ -169,7 +172,8 @@ impl Resize {
         format!("cluster {:x} has the members {}", cluster.id, names.join(", "))
     }
 
-    /// The one cluster that has members of the list.
+    /// Finds, among the clusters that `occupants` report, the one that has a member at listed peer URLs. Fails if there
+    /// is none, or more than one.
     fn cluster_among(&self, occupants: &[Result<Occupant, String>]) -> Result<ClusterReport, String> {
         let mut clusters = ClusterReport::merge(occupants.iter().flatten());
         clusters.retain(|cluster| self.members.values().any(|urls| cluster.member_at(urls).is_some()));
@@ -208,7 +212,8 @@ impl Resize {
         missing.cloned().map(EntryChange::Reserve).chain(surplus.into_iter().map(EntryChange::Remove)).collect()
     }
 
-    /// True if the listed members are a quorum by themselves.
+    /// True if a majority of the listed members are voters of `cluster` and have answered. The cluster then keeps its
+    /// quorum without the unlisted voters.
     fn can_stand_alone(&self, cluster: &ClusterReport, occupants: &[Result<Occupant, String>]) -> bool {
         let votes = self.members.values().zip(occupants).filter(|(urls, occupant)| {
             matches!(occupant, Ok(Occupant::Member(report)) if report.id == cluster.id)

@@ -24,13 +24,14 @@ use crate::start_error::StartError;
 use crate::transport::outsider::{Occupant, Outsider};
 use rpc_state::metrics::Role;
 
-/// An unusable directory ends the process after so long without a leader. The next start tries the directory again,
-/// which matters if the fault has passed and the cluster needs this member.
+/// A server with an unusable directory exits if no other member has reported a leader for this long. The next start
+/// tries the directory again, which matters if the fault has passed and the cluster needs this member.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(300);
 /// How often the log repeats why the server waits.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Finds a member entry for an unusable directory's successor, and then sets its files aside. Blocks; needs a runtime.
+/// Replaces the member of an unusable directory. Obtains a member entry (cluster id, member id and table of members)
+/// for a new member at the same peer URLs, and only then moves the old files aside. Blocks; needs a runtime.
 pub(crate) fn replace(
     opening: &Opening,
     settings: &MemberSettings,
@@ -44,7 +45,8 @@ pub(crate) fn replace(
     let lock = environment.fs.lock_unsigned(&Entry::Lock.path(dir), "a replacement by process");
     let _lock = lock.map_err(|error| Error::io(format!("lock {}", dir.display()), &error))?;
 
-    // Write the ban now, in case a full volume refused it before the restart. It keeps the files from expiring.
+    // Write the start ban now, in case a full volume refused it before the restart. The ban records the divergence, so
+    // the old files are moved to `diverged/`, where they never expire.
     if order.has_diverged && !state.has_lost_log {
         StartBan::impose(environment.fs.as_ref(), dir, &order.reason)?;
     }
@@ -59,12 +61,14 @@ pub(crate) fn replace(
     Ok(member_entry)
 }
 
-/// Finds a member entry for an empty directory. Blocks; needs a runtime.
+/// Obtains a member entry (cluster id, member id and table of members) for an empty directory, by joining a cluster or
+/// bootstrapping one. Blocks; needs a runtime.
 pub(crate) fn find_member_entry(opening: &Opening, settings: &MemberSettings) -> Result<MemberEntry, StartError> {
     let Opening { dir, environment, .. } = opening;
     check_own_entry(settings)?;
 
-    // The directory keeps this random id until it is a member's, so a restart finds the same member entry.
+    // The member id is derived from the directory's random id. The directory keeps that id until it becomes a member's,
+    // so a restart finds the same member entry.
     let directory = MemberDirectory::lock(dir, opening.options.clone(), environment)?;
     let (_, MemberId(seed)) = directory.ids();
     let (member_entry, bootstraps) = search(opening, settings, seed, None)?;
@@ -95,8 +99,8 @@ fn check_own_entry(settings: &MemberSettings) -> Result<(), StartError> {
 /// A member entry, and true if it bootstraps a cluster of empty members.
 type SearchOutcome = (MemberEntry, bool);
 
-/// Serves the peer URLs until there is a member entry. `unfit` is the reason why the directory cannot go on, if it has
-/// data.
+/// Asks the other servers until this one has a member entry, and answers at its peer URLs meanwhile. The member id is
+/// derived from `seed`. `unfit` is why the directory's data is unusable; `None` for an empty directory.
 fn search(
     opening: &Opening,
     settings: &MemberSettings,
@@ -212,7 +216,8 @@ impl EntrySearch<'_> {
         Ok((member_entry, false))
     }
 
-    /// True if the leader knows of no directory that has run as this learner. Otherwise it would refuse this greeting.
+    /// True if the leader knows of no directory that has run as the learner `id`. To find out, this greets the leader
+    /// as `id`: the leader would refuse that greeting if it knew such a directory.
     async fn is_unheard(&self, cluster: &ClusterReport, id: MemberId) -> bool {
         let Some(leader) = cluster.leader else { return false };
         let greeting = PeerGreeting { cluster: cluster.id, from: id, to: leader, ..PeerGreeting::default() };

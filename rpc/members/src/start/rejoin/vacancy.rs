@@ -16,12 +16,12 @@ use crate::transport::listener::{PeerHandler, PeerListener};
 /// The number of callers that are remembered. A further one displaces the oldest.
 const CALLERS_MAX: usize = 8;
 
-/// The served peer URLs.
+/// The peer listener of a server that is not a member yet.
 pub(super) struct VacantPort {
     handler: Arc<VacantHandler>,
     listener: PeerListener,
     opened: Instant,
-    /// The time within which a cluster that lists these URLs must call.
+    /// The time within which a running cluster that lists these URLs would call. An older call no longer counts.
     silence: Duration,
 }
 
@@ -47,7 +47,8 @@ impl VacantPort {
         callers.iter().filter(|(_, called)| called.elapsed() < self.silence).map(|(urls, _)| urls.clone()).collect()
     }
 
-    /// Why this server must not bootstrap yet: a cluster has called, or may still call. `None` if it may bootstrap.
+    /// Returns why this server must not bootstrap a cluster yet: a running cluster has called, or may still call.
+    /// Returns `None` if it may bootstrap.
     pub(super) fn expectation(&self) -> Option<String> {
         match self.callers().first() {
             Some(urls) => Some(format!(
@@ -72,7 +73,8 @@ impl PeerHandler for VacantHandler {
         } else {
             let kinship = self.identity.kinship(&greeting);
             let is_meant = kinship == Kinship::Own && greeting.incarnation.is_some();
-            // Initial members without `--rejoin` ask for `Members` before their cluster exists. Do not count them.
+            // Do not record a caller that asks for `Members`, because initial members without `--rejoin` do so before
+            // their cluster exists. Such a call does not prove that a cluster runs.
             if !matches!(question, PeerQuestion::Members) && kinship != Kinship::Foreign {
                 self.record_caller(greeting.peer_urls);
             }

@@ -11,7 +11,8 @@ use crate::protocol::{PeerGreeting, PeerRefusal};
 const CALLERS_MAX: usize = 4;
 
 impl Peers {
-    /// Records a call whose greeting was accepted. Refuses it if another process answers at the member's peer URLs.
+    /// Records a call whose greeting was accepted. Returns the refusal `Duplicate` if a probe shows that a process
+    /// other than the caller answers at the peer URLs of the caller's member.
     pub(crate) fn admit(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
         self.note_reached();
         let mut known = self.known();
@@ -41,7 +42,7 @@ impl Peers {
         if greeting.incarnation == known.answer.incarnation { greeting.lease_grace } else { None }
     }
 
-    /// True if a member answers this process, and has never called it.
+    /// True if the member `id` accepted the last probe, but has never called this process.
     pub(crate) fn is_one_way(&self, id: MemberId) -> bool {
         self.known()
             .get(&id)

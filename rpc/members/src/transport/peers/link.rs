@@ -84,7 +84,8 @@ impl Peers {
         move |to, messages| {
             let link = self.return_path(to).map_or_else(|| self.link_to(to, &runtime), Arc::new);
             let (entries, signals): (Vec<_>, _) = messages.into_iter().partition(PeerMessage::belongs_with_entries);
-            // Send no entries before a call has arrived: a sole voter's copy leads, but must not overwrite a learner.
+            // Drop entries until a call has reached this process at its peer URLs. A process on a copy of the only
+            // voter's directory elects itself, and must not overwrite the log of a learner.
             let has_sent_entries = if self.was_reached() { link.entries.send(entries) } else { entries.is_empty() };
             link.signals.send(signals) && has_sent_entries
         }
@@ -113,8 +114,9 @@ impl Peers {
         self.pause_after_failure(to, turn, why).await;
     }
 
-    /// Reconnects the lane for entries whenever it fails, and leaves the lane for signals open. Behind a wrong MTU,
-    /// signals could not reconnect: a post-quantum handshake needs large packets too.
+    /// Reconnects the lane for entries whenever it fails, and leaves the lane for signals open. On a path with a wrong
+    /// MTU, only large packets are lost, so heartbeats still pass. A closed lane for signals could not reconnect there,
+    /// because a post-quantum TLS handshake needs large packets too.
     async fn keep_entries_lane(&self, to: MemberId, mut exit: LaneExit) -> Infallible {
         loop {
             let turn = self.url_turn(to);
@@ -163,7 +165,7 @@ impl Peers {
     }
 }
 
-/// The next messages of a lane, as one chunk.
+/// Waits for a message in `waiting`, and encodes it and those queued behind it, `TOGETHER_MAX` at most, as one chunk.
 async fn next_packets(mut waiting: mpsc::Receiver<PeerMessage>) -> Option<(Vec<u8>, mpsc::Receiver<PeerMessage>)> {
     let mut bytes = cluster::packet(&waiting.recv().await?);
     for message in std::iter::from_fn(|| waiting.try_recv().ok()).take(TOGETHER_MAX - 1) {

@@ -45,7 +45,7 @@ pub(crate) struct Peers {
     was_reached: AtomicBool,
 }
 
-/// The facts about a member that are not in the table.
+/// What this process has learned about another member from calls and probes, beyond the table of members.
 #[derive(Debug, Default)]
 pub(crate) struct KnownPeer {
     /// The greeting of its last stream of messages.
@@ -66,7 +66,8 @@ pub(crate) struct KnownPeer {
     has_other_time: bool,
     /// Ends the pause between two probes.
     wake: Arc<Notify>,
-    /// The latest processes that have called in the member's name: each one's incarnation and time of first call.
+    /// The latest processes that have called with the member's id, newest first. Each has its incarnation (a random id
+    /// of the process) and the time of its first call.
     callers: Vec<(Option<u64>, Instant)>,
     /// True if it keeps reporting that it cannot call this member.
     cannot_call: bool,
@@ -117,7 +118,7 @@ impl Peers {
         self.known.lock()
     }
 
-    /// The answer of a member; `NotNow` if it cannot be reached.
+    /// Sends `question` to the member `to`, and returns its answer, or `NotNow` if it cannot be reached.
     ///
     /// The future is boxed, so that the protocol is compiled here, and not again in each crate that awaits an answer.
     pub(crate) fn ask<'a>(&'a self, to: MemberId, question: &'a PeerQuestion) -> BoxFuture<'a, PeerAnswer> {
@@ -145,14 +146,16 @@ impl Peers {
         self.known().get(&of).map_or(0, |known| known.url_turn)
     }
 
-    /// Switches to the member's next URL after a failure in `turn`, unless another failure has done so.
+    /// Switches to the member's next peer URL after a failed call. `turn` is the `url_turn` of that call, so several
+    /// failures at one URL switch only once.
     fn try_next_url(&self, of: MemberId, turn: usize) {
         let mut known = self.known();
         let known = known.entry(of).or_default();
         known.url_turn = known.url_turn.max(turn + 1);
     }
 
-    /// A URL of a member, and the greeting for it.
+    /// Returns the peer URL at which to call the member `to` now, and the greeting for that call. If that member has
+    /// greeted with a newer table of members, the URLs from its greeting are used.
     fn address(&self, to: MemberId) -> Result<(String, PeerGreeting), String> {
         let table = self.store.table();
         let known = self.known();

@@ -20,7 +20,7 @@ use crate::transport::dial;
 static NOT_REACHED: RareLine = RareLine::new();
 
 impl Peers {
-    /// Records a call from a member, or from this process.
+    /// Records that a call has reached this process at its peer URLs. The caller may be another member or this process.
     pub(crate) fn note_reached(&self) {
         self.was_reached.store(true, Ordering::Relaxed);
     }
@@ -29,14 +29,15 @@ impl Peers {
         self.was_reached.load(Ordering::Relaxed)
     }
 
-    /// True if the peer URLs lead to this process, although the member `other` cannot call it. If they do not, it stops
-    /// a process whose flags name other URLs. Any other process keeps running, because it may only be waiting for DNS.
+    /// Checks that this member's peer URLs lead to this process, although the member `other` cannot call it. If they do
+    /// not, returns false. It then also stops this process if its flags name other peer URLs and `other` has a leader.
+    /// Otherwise the process keeps running, because it may only be waiting for DNS.
     pub(super) async fn confirm_own_address(&self, other: MemberId) -> bool {
         if self.was_reached() {
             return true;
         }
 
-        // This member may have missed an update of its URLs.
+        // Ask `other` for its table of members, because this member may have missed an update of its own peer URLs.
         let answer = timeout(self.settings.election, self.ask(other, &PeerQuestion::Members)).await;
         let Ok(PeerAnswer::Members(report)) = answer else { return false };
         let own_table = self.store.table();

@@ -66,7 +66,7 @@ impl Peers {
         }
     }
 
-    /// The answer to the probe of another member.
+    /// Builds this member's answer to a probe from `asker`.
     pub(crate) fn report_for(&self, asker: MemberId) -> ProbeReport {
         let cannot_call = self.known().get(&asker).and_then(|known| known.probe_failure.clone());
         let committed = self.store.committed().0;
@@ -103,7 +103,8 @@ impl Peers {
         self.known().values().for_each(|known| known.wake.notify_one());
     }
 
-    /// Probes one member for ever, and collects its messages while it cannot call.
+    /// Probes the member `id` for ever. While that member cannot call this one, also fetches its Raft messages and
+    /// questions over connections opened from here.
     async fn probe_and_collect(self: Arc<Self>, id: MemberId) -> Infallible {
         let (collects, told) = watch::channel(false);
         tokio::select! {
@@ -231,7 +232,8 @@ impl Peers {
         !table.majority(|id| known.get(&id).is_some_and(|known| known.cannot_call))
     }
 
-    /// True if the clock of this machine is off. Warns when that begins.
+    /// Sets the metric for this machine's offset from the cluster's median clock, and returns true if the offset is too
+    /// large. Warns only if it was not before (`was_off`).
     fn check_own_clock(&self, was_off: bool) -> bool {
         let ahead_ms = self.clock.own_offset_ms();
         self.metrics.peers.set_clock_offset(ahead_ms);

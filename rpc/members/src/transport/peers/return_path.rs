@@ -18,8 +18,9 @@ use crate::transport::dial;
 use crate::transport::eager_task::EagerHandle;
 
 impl Peers {
-    /// The return path to a member, while calls to it fail and it collects both lanes. There is none if its serving
-    /// certificate is revoked or disallowed, even if it calls with another certificate.
+    /// Returns the lanes that the member `to` has opened to collect its Raft messages, if probes of it fail and both
+    /// lanes are open. Returns `None` if its serving certificate is revoked or disallowed, even if it calls with
+    /// another certificate.
     pub(super) fn return_path(&self, to: MemberId) -> Option<Lanes> {
         let known = self.known();
         let known = known.get(&to).filter(|known| known.probe_failure.is_some() && !known.answer.is_barred)?;
@@ -42,7 +43,7 @@ impl Peers {
         }))
     }
 
-    /// Collects one lane of a member until its connection fails.
+    /// Calls the member `from`, and delivers to Raft the messages of `lane` that it streams back, until the call fails.
     pub(super) async fn collect_lane(&self, from: MemberId, lane: Lane) -> Result<Infallible, String> {
         let handle = self.handle.get().ok_or("this member has not started")?;
         let (url, greeting) = self.address(from)?;

@@ -29,7 +29,7 @@ impl fmt::Debug for Answerer {
     }
 }
 
-/// The questions that one member collects.
+/// The questions for one member that cannot be called, and that fetches them over its own connection.
 #[derive(Debug, Default)]
 pub(super) struct CollectedQuestions {
     queue: Option<mpsc::Sender<Vec<u8>>>,
@@ -45,12 +45,13 @@ impl Peers {
         known.collected_questions.queue.clone().filter(|queue| !queue.is_closed())
     }
 
-    /// True if a member answers although calls to it fail.
+    /// True if calls to the member `id` fail, but it fetches this member's questions over its own connection.
     pub(crate) fn collects_questions(&self, id: MemberId) -> bool {
         self.question_queue(id).is_some()
     }
 
-    /// `None` unless the member collects the question, and answers it.
+    /// Queues `question` for the member `to`, which fetches it over its own connection, and waits for the answer.
+    /// Returns `None` if that member does not collect questions, its queue is full, or its stream ends first.
     pub(super) async fn ask_by_return_path(&self, to: MemberId, question: &PeerQuestion) -> Option<PeerAnswer> {
         let queue = self.question_queue(to)?;
         let (sender, answer) = oneshot::channel();
@@ -58,7 +59,8 @@ impl Peers {
             let mut known = self.known();
             let collected = &mut known.entry(to).or_default().collected_questions;
             collected.open.retain(|_, asker| !asker.is_closed());
-            // A late answer to an earlier start of this member must match no question of this one.
+            // Start the question numbers at this process's random incarnation, so that a late answer to an earlier
+            // process of this member matches no question of this one.
             collected.last_number = collected.last_number.max(self.own.incarnation.unwrap_or_default() >> 1) + 1;
             collected.open.insert(collected.last_number, sender);
             collected.last_number
@@ -107,7 +109,8 @@ impl Peers {
         let mut questions = dial::call(channel, greeting, &PeerQuestion::CollectQuestions, None).await?;
         let reply = async |number: u64, question: PeerQuestion| {
             let answer = match question {
-                // The asker may be blocked on purpose. As in etcd, it can then publish itself, but change no member.
+                // This member cannot be called by the asker, perhaps because a firewall blocks the asker on purpose.
+                // So, as in etcd, let the asker publish its own attributes, but refuse every other membership change.
                 PeerQuestion::Change(id, change) if id != from || !matches!(change, MemberChange::Publish(_)) => {
                     packet(&PeerAnswer::Changed(Err(ChangeRefusal::Unhealthy)))
                 }

@@ -13,7 +13,8 @@ use tracing::{error, warn};
 use super::Peers;
 use crate::marker_file::MarkerFile;
 
-/// What this member remembers about refusals, apart from the last answers.
+/// What this member remembers about refusals, apart from the last answers. A member is *overruled* if it says that this
+/// one was removed, while a quorum still accepts this one. Its refusals are then ignored.
 pub(super) struct Verdicts {
     dir: PathBuf,
     has_had_leader: bool,
@@ -30,8 +31,9 @@ impl Verdicts {
         Verdicts { dir, has_had_leader: false, overruled, contested_since: None }
     }
 
-    /// False until a newly overruled member has stayed so for all of `silence_timeout`. The answers to one round of
-    /// probes differ in age, so for a moment an ordinary removal looks like such a conflict.
+    /// Returns false while `overruled` has a member that is not yet in `self.overruled`, until that has lasted longer
+    /// than `silence_timeout`. The wait is needed because the answers to one round of probes differ in age: after an
+    /// ordinary removal, one member may already refuse this one while older answers still accept it.
     fn is_settled(&mut self, overruled: &BTreeSet<MemberId>, now: Instant, silence_timeout: Duration) -> bool {
         let is_contested = !overruled.is_subset(&self.overruled);
         self.contested_since = is_contested.then(|| self.contested_since.unwrap_or(now));
