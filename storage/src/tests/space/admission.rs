@@ -173,7 +173,7 @@ fn deleting_gets_a_store_out_that_is_larger_than_all_the_free_space() {
 
     let keyspace = open(&machine, &options);
     keyspace.flush().unwrap();
-    fill_the_rest(&machine);
+    fill_the_rest(&machine, &keyspace);
     await_that("the store sees the full volume", &keyspace, || keyspace.put(put("a", "")).wait().is_err());
     let mut deleted = 0;
     while let Err(refusal) = keyspace.delete_range(everything()).wait() {

@@ -23,8 +23,14 @@ pub(super) fn open(machine: &Machine, options: &Options) -> Keyspace {
     Keyspace::open(&dir(), options.clone(), machine.environment()).unwrap()
 }
 
+/// Somebody else fills the volume. The keyspace allocates its ballast after the start, so this waits for that first.
+pub(super) fn fill_the_rest(machine: &Machine, keyspace: &Keyspace) -> u64 {
+    await_review(keyspace);
+    take_all_free_space(machine)
+}
+
 /// Somebody else takes all that is free, also what the keyspace gives back meanwhile.
-pub(super) fn fill_the_rest(machine: &Machine) -> u64 {
+pub(super) fn take_all_free_space(machine: &Machine) -> u64 {
     let others = machine.disk.open(Path::new("/others"), OpenMode::CreateNew).unwrap();
     let mut taken = 0;
     loop {
@@ -46,7 +52,7 @@ pub(crate) fn await_that(what: &str, keyspace: &Keyspace, mut holds: impl FnMut(
     }
 }
 
-/// Waits until the keyspace has reviewed its alarm, and has applied what it decided.
+/// Waits until the keyspace has refilled its ballast and reviewed its alarm, and has applied what it decided.
 fn await_review(keyspace: &Keyspace) {
     let shared = &keyspace.inner.shared;
     // A review follows each measurement, so the first review is over when the second measurement is.
@@ -109,10 +115,7 @@ fn cycles(keyspace: &Keyspace, cycles: usize) -> u64 {
 fn the_same_if_somebody_else_fills_the_rest_of_the_volume() {
     let (machine, options) = volume(2);
     let keyspace = open(&machine, &options);
-    await_that("the ballast is there", &keyspace, || {
-        machine.disk.contents(dir().join("ballast")).is_some_and(|held| held.len() as u64 == options.ballast_bytes)
-    });
-    assert!(fill_the_rest(&machine) > 4 * MIB);
+    assert!(fill_the_rest(&machine, &keyspace) > 4 * MIB);
     assert!(cycles(&keyspace, 8) >= 700);
     // Once that is gone there is more.
     machine.disk.remove(Path::new("/others")).unwrap();
@@ -126,7 +129,7 @@ fn a_start_on_a_full_volume_goes_on_where_the_last_process_ended() {
         let keyspace = open(&machine, &options);
         if round == 0 {
             fill(&keyspace, 1000);
-            fill_the_rest(&machine);
+            fill_the_rest(&machine, &keyspace);
         }
         keyspace.delete_range(everything()).wait().unwrap();
         compact_to_the_end(&keyspace);
@@ -144,8 +147,7 @@ fn a_start_on_a_full_volume_goes_on_where_the_last_process_ended() {
 fn leases_that_come_and_go_never_fill_the_volume() {
     let (machine, options) = volume(6);
     let keyspace = open(&machine, &options);
-    await_that("the ballast is there", &keyspace, || machine.disk.contents(dir().join("ballast")).is_some());
-    fill_the_rest(&machine);
+    fill_the_rest(&machine, &keyspace);
     for n in 0..20_000 {
         let lease = keyspace.lease_grant(None, 30).wait().unwrap_or_else(|error| panic!("grant {n}: {error}")).id;
         let attached = Put { lease: PutLease::Attach(lease), ..put(&format!("holder {n}"), vec![1; 200]) };
@@ -313,7 +315,7 @@ mod slow {
             let puts = fill(&keyspace, value_bytes);
             await_that("the alarm is raised", &keyspace, || !alarms(&keyspace).is_empty());
             assert_eq!(keyspace.lease_grant(None, 10).wait(), Err(Error::NoSpace));
-            fill_the_rest(&machine);
+            fill_the_rest(&machine, &keyspace);
             machine.clock.advance(11_000);
             keyspace.hooks().poke();
             keyspace.lease_revoke(other).wait().unwrap();
@@ -353,7 +355,7 @@ mod slow {
                 keyspace.maintenance().wait_swept(keyspace.revision()).unwrap();
             }
             if n == 20_000 {
-                fill_the_rest(&machine);
+                fill_the_rest(&machine, &keyspace);
             }
         }
         assert_eq!(alarms(&keyspace), []);

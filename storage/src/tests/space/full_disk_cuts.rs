@@ -53,7 +53,7 @@ mod slow {
             let ballast = dir().join("ballast");
             let held = || machine.disk.contents(&ballast).map_or(0, |held| held.len() as u64);
             await_that("the ballast is there", &keyspace, || held() == options.ballast_bytes);
-            fill_the_rest(&machine);
+            take_all_free_space(&machine);
             let mut told = Told::default();
             while held() == options.ballast_bytes {
                 assert!(told.put(&keyspace, &machine.disk), "{told:?}");

@@ -86,7 +86,7 @@ fn a_volume_that_others_fill_costs_no_history_while_no_write_waits() {
     compact_and_settle(&keyspace);
     let limit = keyspace.maintenance().data_limit().bytes;
 
-    fill_the_rest(&machine);
+    fill_the_rest(&machine, &keyspace);
     await_that("the store sees the full volume", &keyspace, || {
         keyspace.maintenance().data_limit().bytes < limit / 3 * 2
     });

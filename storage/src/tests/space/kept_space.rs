@@ -48,7 +48,7 @@ fn no_put_is_refused_while_history_can_free_space_for_it() {
             churn(&keyspace, 100, 10_000);
             assert!(keyspace.history().bytes().0 > 100_000);
             if crowded && round == 0 {
-                fill_the_rest(&machine);
+                fill_the_rest(&machine, &keyspace);
             }
             let refusal = (0..).find_map(|nth| keyspace.put(put(&format!("{nth}"), vec![1; value_bytes])).wait().err());
             assert_eq!(refusal, Some(Error::NoSpace));

@@ -1,6 +1,6 @@
 //! A volume that others fill while many changes are in memory takes them in several flushes.
 
-use super::full_disk::{await_no_alarm, await_that, compact_to_the_end, fill_the_rest};
+use super::full_disk::{await_no_alarm, await_that, compact_to_the_end, take_all_free_space};
 use super::*;
 use crate::fs::sim::{CrashStyle, Prng};
 
@@ -37,7 +37,7 @@ fn with_stored_keys(by_turns: bool) -> (Machine, Keyspace) {
 fn others_fill(machine: &Machine) {
     let volume = fs::FileSystem::volume(&machine.disk, &dir()).unwrap();
     machine.disk.set_capacity(volume.total - volume.free);
-    fill_the_rest(machine);
+    take_all_free_space(machine);
 }
 
 /// Everything that a flush stores.
