@@ -32,7 +32,7 @@ use crate::pb;
 
 type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
 
-/// The messages of a stream that the server has accepted.
+/// A response stream whose first message has already arrived, so the server has not refused the call.
 type Replies<R> = BoxStream<'static, Result<R, Status>>;
 
 const TXN: &str = "/etcdserverpb.KV/Txn";
@@ -48,7 +48,7 @@ const PAGE_VERSIONS_MAX: u64 = 256;
 /// than scanning the keys of a large store.
 const IN_ORDER_REVISIONS_MAX: i64 = 20_000;
 
-/// Why a request has no answer. It prints as one escaped line.
+/// The error of a client operation: a gRPC status, or a message for the user. It prints as one escaped line.
 #[derive(Debug)]
 pub enum ClientError {
     Refused(Status),
@@ -83,7 +83,8 @@ impl fmt::Display for ClientError {
 }
 
 impl ClientError {
-    /// What has to happen before a refused write of an undo can succeed; `None` if a second try may be enough.
+    /// Returns advice for the user if a write of an undo failed with NOSPACE. `None` for any other error, where a
+    /// second try may be enough.
     pub fn remedy(&self) -> Option<&'static str> {
         let ClientError::Refused(refusal) = self else { return None };
         status::is_no_space(refusal).then_some(
@@ -129,13 +130,13 @@ pub struct ApiClient {
     pub token: Option<AsciiMetadataValue>,
     /// The user's name and password, kept to log in again when the token is no longer valid.
     login: Option<AuthenticateRequest>,
-    /// Replaces `token` after another login.
+    /// The auth token from the latest repeated login. If set, requests carry it instead of `token`.
     renewed: Mutex<Option<AsciiMetadataValue>>,
     reply_bytes_max: usize,
     /// For a `Splice` client, the last revision that is read from the backup. Gaps in the server's history do not apply
     /// up to there.
     pub(crate) backup_end: Option<i64>,
-    /// The etcd that gets the transactions, if the server is its replica.
+    /// A client of the etcd that this server replicates. If set, transactions go there instead of to the server.
     source: Option<Box<ApiClient>>,
 }
 
@@ -162,12 +163,14 @@ impl ApiClient {
         self.reply_bytes_max = bytes_max;
     }
 
-    /// Sends all later transactions to the source of this replica. Reads then see those writes, or fail.
+    /// Sends all later transactions to `source`, the etcd that this server replicates. Reads still go to the replica,
+    /// and fail if it has lost its connection to `source`.
     pub fn write_to(&mut self, source: ApiClient) {
         self.source = Some(Box::new(source));
     }
 
-    /// Gets a token, unless the server has no authentication. Later calls log in again when they have to.
+    /// Logs in and stores the auth token. Succeeds without one if authentication is disabled. Later calls log in again
+    /// when the token is refused.
     pub async fn log_in(&mut self, login: AuthenticateRequest) -> Result<(), Status> {
         self.token = self.authenticate(&login).await?;
         self.login = Some(login);
@@ -238,8 +241,8 @@ impl ApiClient {
         request
     }
 
-    /// Logs in again if `refusal` asks for that, and otherwise fails with `refusal`. It also fails without a stored
-    /// password, and once `logins`, the count for the current call, has reached `LOGINS_MAX`.
+    /// Logs in again if `refusal` says that the auth token is not valid, and otherwise fails with `refusal`. It also
+    /// fails without a stored password, and once `logins`, the count for the current call, has reached `LOGINS_MAX`.
     async fn log_in_again(&self, refusal: Status, logins: &mut usize) -> Result<(), Status> {
         if !status::asks_for_login(&refusal) || *logins >= LOGINS_MAX {
             return Err(refusal);
@@ -252,7 +255,8 @@ impl ApiClient {
         Ok(())
     }
 
-    /// Like `stream`, for a call that etcd has too. It waits for the first message, or for a refusal in the trailers.
+    /// Starts a server-streaming call of etcd's API. Unlike `stream`, it waits for the first message, because etcd may
+    /// send its error in the trailers.
     pub async fn etcd_stream<Q, R>(&self, path: &'static str, message: Q) -> Result<Replies<R>, Status>
     where
         Q: Message + Clone + 'static,
@@ -338,8 +342,8 @@ impl ApiClient {
         self.stream("/sternpost.v1.History/Versions", request).await.map(ChangeReader::new)
     }
 
-    /// Streams the changes of `keys` in the revisions `from..=upto`. A corrupt version is marked instead of failing the
-    /// call.
+    /// Streams the changes of `keys` in the revisions `from..=upto`. A corrupt version is flagged in its `Change`
+    /// instead of failing the call.
     pub async fn changes(&self, keys: &pb::Keys, from: i64, upto: i64) -> Result<ChangeReader, Status> {
         self.versions(changes_request(keys, from, upto)).await
     }
@@ -363,7 +367,8 @@ impl ApiClient {
             .await
     }
 
-    /// Like `differences`, but a corrupt version is marked.
+    /// Streams the keys that differ between the revisions `from` and `to`. A corrupt version is flagged in its
+    /// `Change`, whereas `differences` fails on it.
     pub async fn differences_past_corruption(
         &self,
         keys: &pb::Keys,
@@ -393,19 +398,20 @@ impl ApiClient {
         Ok(self.resolve(request).await?.floor.unwrap_or_default().revision)
     }
 
-    /// The keys at a revision, without values.
+    /// Streams those of `keys` that exist at `revision`, without values.
     pub(crate) async fn living(&self, keys: pb::Keys, revision: i64) -> Result<ChangeReader, Status> {
         let request = pb::RangeRequest { keys: Some(keys), revision, keys_only: true, ..Default::default() };
         self.stream("/sternpost.v1.History/Range", request).await.map(ChangeReader::new)
     }
 
-    /// The keys at a revision. A value that is not kept is marked.
+    /// Streams those of `keys` that exist at `revision`. If a value is no longer kept, its `Change` has
+    /// `after_is_not_kept` set.
     pub(crate) async fn range(&self, keys: pb::Keys, revision: i64) -> Result<ChangeReader, Status> {
         let request = pb::RangeRequest { keys: Some(keys), revision, marks_not_kept: true, ..Default::default() };
         self.stream("/sternpost.v1.History/Range", request).await.map(ChangeReader::new)
     }
 
-    /// The keys that have any history, without values.
+    /// Streams those of `keys` that have any history, including deleted ones, without values.
     pub async fn known(&self, keys: pb::Keys) -> Result<ChangeReader, Status> {
         let request = pb::RangeRequest { keys: Some(keys), keys_only: true, with_deleted: true, ..Default::default() };
         self.stream("/sternpost.v1.History/Range", request).await.map(ChangeReader::new)
@@ -458,7 +464,7 @@ async fn only_reply<R>(mut replies: Streaming<R>) -> Result<R, Status> {
 /// between two changes resets no HTTP/2 stream.
 pub(crate) struct BackwardWalk<'a> {
     client: &'a ApiClient,
-    /// `None` after the last page.
+    /// The request for the next page. `None` after the last page.
     request: Option<pb::VersionsRequest>,
     page: std::vec::IntoIter<pb::Change>,
 }

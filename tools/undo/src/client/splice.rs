@@ -40,7 +40,8 @@ pub struct Splice {
     past: ApiClient,
     /// The backup's last revision, and its time.
     end: pb::Moment,
-    /// Set if `past` numbers its revisions differently from the server. It is the only revision of `past` that is read.
+    /// The only revision of `past` that is read, if `past` numbers its revisions differently from the server. `None` if
+    /// both share one numbering.
     foreign: Option<i64>,
     live: ApiClient,
     /// The server's current revision, as `resolve` last reported it. Reads at this revision go to the server even if it
@@ -52,7 +53,8 @@ pub struct Splice {
 }
 
 impl Splice {
-    /// The moment at which a client from `with_foreign_state` shows the keys of the foreign snapshot.
+    /// The revision at which a client from `with_foreign_state` shows the keys of a snapshot whose revision numbers are
+    /// unrelated to the server's.
     pub const FOREIGN: pb::Moment = pb::Moment { revision: 1, time_ms: 0 };
 
     pub fn client(past: ApiClient, end: pb::Moment, live: ApiClient, begun_ms: u64) -> ApiClient {
@@ -122,8 +124,8 @@ impl Splice {
         if self.is_live(revision) { &self.live } else { &self.past }
     }
 
-    /// Streams the keys at `request.revision`, from the backup or the server. Keys of a foreign snapshot get revision
-    /// 1.
+    /// Streams the keys at `request.revision`, from the backup or the server. Keys of a snapshot with unrelated
+    /// revision numbers (`foreign`) are renumbered to revision 1.
     async fn state(&self, request: pb::RangeRequest) -> Result<Changes, Status> {
         let Some(revision) = self.foreign.filter(|_| !self.is_live(request.revision)) else {
             return changes(self.source(request.revision), RANGE, request).await;

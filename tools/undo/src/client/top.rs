@@ -1,4 +1,4 @@
-//! Asks for the table of `top`, and turns it into JSON.
+//! Requests the table that `sternpost top` prints, and converts it to JSON.
 
 use objects::escaped_line;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! What a listed change says about its author. The store records none, so these facts are all the evidence there is.
+//! Extracts hints about who made a change. The store records no author, so changes are batched by these hints alone.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
@@ -26,13 +26,13 @@ pub(super) enum WriteKind {
 pub struct BatchEntry {
     pub key: Bytes,
     pub moment: pb::Moment,
-    /// The change as its listing prints it.
+    /// The text that a listing prints for this change. `of` leaves it empty for the caller to fill in.
     pub text: String,
     /// The key has an etcd lease on each side of the change on which it exists. Such a change is not listed.
     pub is_leased: bool,
-    /// A compaction has dropped the value before or after it.
+    /// True if a compaction has dropped the key's value before or after the change.
     pub lacks_value: bool,
-    /// A replica has missed its revision, so the state before that is unknown.
+    /// True if the change lies in a range of revisions that a replica has missed, so the state before it is unknown.
     pub is_in_hole: bool,
     pub(super) key_hash: u64,
     pub(super) kind: WriteKind,
@@ -41,10 +41,11 @@ pub struct BatchEntry {
     pub(super) tool: String,
     pub(super) cluster: Option<KubeRegistry>,
     pub(super) namespace: Option<Bytes>,
-    /// A hash of the cluster, the tool and, in some cases, the `kind`. Similar changes share it. `None` if the change
-    /// must not be batched by similarity.
+    /// A stand-in for the unknown author: a hash of the cluster, the tool and, in some cases, the `kind`. Changes with
+    /// the same hash may share a batch. `None` if the change must not be batched by similarity.
     pub(super) author: Option<u64>,
-    /// `Some` if nothing hints at the author: a write without a tool, or a deletion outside namespaces. Such a change
+    /// Hashes of the key and the value, by which `find_authors` recognizes a script's series of writes. Set only if
+    /// nothing else hints at the author: for a write without a tool, or a deletion outside namespaces. Such a change
     /// keeps its `author` only as part of a series in its folder.
     pub(super) patterns: Option<WritePatterns>,
     pub(super) helm: Option<HelmPart>,
@@ -54,7 +55,8 @@ pub struct BatchEntry {
     pub(super) name: u64,
     /// The change deletes a namespace or a CRD.
     pub(super) is_teardown: bool,
-    /// Equal for edits of the same fields of one key, and for a tool's creations or deletions in one folder.
+    /// A hash that identifies repetitions of a change. It is equal for a tool's edits of the same fields of one key,
+    /// and for a tool's creations, or its deletions, in one folder.
     pub(super) shape: u64,
 }
 
@@ -121,8 +123,8 @@ impl BatchEntry {
         }
     }
 
-    /// Returns the place that similar changes must share: the key's folder for a plain key or an entry with `patterns`,
-    /// and otherwise the namespace.
+    /// Returns the folder or namespace that changes must share to be batched by similarity: the key's folder for a
+    /// non-Kubernetes key or an entry with `patterns`, and otherwise the namespace.
     pub(super) fn place(&self) -> Bytes {
         if self.patterns.is_some() || self.cluster.is_none() {
             self.key.slice_ref(folder(&self.key))
@@ -131,7 +133,7 @@ impl BatchEntry {
         }
     }
 
-    /// True if kubectl or Helm made it, or may have.
+    /// True if a person may have made the change: its tool is kubectl, Helm, the undo or unknown, or it is a deletion.
     pub(super) fn may_be_manual(&self) -> bool {
         self.kind == WriteKind::Deletion || self.tool.is_empty() || is_manual(&self.tool)
     }
@@ -145,7 +147,7 @@ fn program_of(object: &Value) -> String {
     managers.find(|manager| !is_manual(manager) && !are_controllers(&[manager])).unwrap_or_default().to_owned()
 }
 
-/// A key up to its last slash.
+/// Returns `key` up to and including its last slash. Empty if it has no slash.
 pub(crate) fn folder(key: &[u8]) -> &[u8] {
     let end = key.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
     key.split_at(end).0

@@ -8,19 +8,19 @@ use super::batch_entry::{BatchEntry, WriteKind, folder, hash};
 use super::helm_records::{HelmStage, release_of};
 use crate::{KeySelection, KubeRegistry, RevisionSet, pb};
 
-/// The longest pause within a batch. Recorded times are up to a second early, so a real pause of a second never splits
-/// a batch, and one of three seconds always does.
+/// The longest pause between two changes that are batched by similarity. Recorded times are up to a second early, so a
+/// real pause of a second never splits such a batch, and one of three seconds always does.
 pub(crate) const PAUSE_MS: u64 = 2000;
-/// From this many similar writes on, they are taken for the routine work of a program.
+/// This many similar writes, or more, count as the routine work of a program.
 pub(super) const STEADY_WRITES: usize = 50;
 
 #[derive(Debug)]
 pub struct ChangeBatch {
-    /// The first changes, in order; at least one.
+    /// The batch's first changes, in revision order; at least one. `count` includes those that are not kept here.
     pub entries: Vec<BatchEntry>,
     pub count: usize,
     pub last: pb::Moment,
-    /// `None` for plain keys.
+    /// The Kubernetes cluster of the batch's keys. `None` for keys outside every cluster's prefix.
     pub cluster: Option<KubeRegistry>,
     /// The batch has changes outside the selection, so its undo command must select all objects.
     pub is_wider: bool,
@@ -142,8 +142,8 @@ impl ChangeBatch {
         self.first().is_in_hole
     }
 
-    /// Returns the revisions to undo for this batch and no other change. `None` if the batch is cut or in a hole,
-    /// because a batch is undone whole or not at all.
+    /// Returns the revisions that undo this batch and no other change. `None` if the batch's beginning may be missing,
+    /// or lies in revisions that a replica has missed: a batch is undone whole or not at all.
     pub fn revisions(&self) -> Option<&RevisionSet> {
         // A range may span other revisions only if those are known to have no listed change. That is known only within
         // the selection, whose changes were all read.

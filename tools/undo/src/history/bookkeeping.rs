@@ -14,7 +14,7 @@ pub(crate) const UNDO_MANAGER: &str = "sternpost-undo";
 pub(crate) const REPLICAS: &str = "spec.replicas";
 pub(crate) const MANAGERS: &str = "/metadata/managedFields";
 
-/// The beginnings of the annotations that only record or describe other changes.
+/// The name prefixes of the annotations that only record or describe other changes.
 const ANNOTATIONS: [&str; 13] = [
     "autoscaling.alpha.kubernetes.io/conditions",
     "autoscaling.alpha.kubernetes.io/current-metrics",
@@ -44,10 +44,10 @@ const TAINTS: [&str; 4] = [
 ];
 const MANUAL_TAINT: &str = "node.kubernetes.io/out-of-service";
 
-/// The finalizers that controllers remove from objects that stay.
+/// The finalizers that controllers remove in normal operation, from objects that are not being deleted.
 const FINALIZERS: [&str; 2] = ["batch.kubernetes.io/job-tracking", "service.kubernetes.io/load-balancer-cleanup"];
 
-/// The beginnings of the fields that change in the course of a deletion.
+/// The path prefixes of the fields that change in the course of a deletion.
 const DELETION_FIELDS: [&str; 5] = [
     "metadata.deletionGracePeriodSeconds",
     "metadata.deletionTimestamp",
@@ -64,7 +64,7 @@ pub(crate) fn is_taint(field: &FieldChange) -> bool {
     field.path.split('[').next() == Some("spec.taints")
 }
 
-/// True for the rules of a ClusterRole that a controller collects from other roles.
+/// True if `field` is in the `rules` of an aggregated ClusterRole, which a controller collects from other roles.
 pub(crate) fn is_aggregated(field: &FieldChange, role: &ReadableValue) -> bool {
     field.path.split('[').next() == Some("rules")
         && role.object().is_some_and(|role| role.get("aggregationRule").is_some())
@@ -95,7 +95,8 @@ pub(crate) fn is_bookkeeping(field: &FieldChange) -> bool {
     }
 }
 
-/// True if the change of an object is an edit.
+/// True if `changes` are a deliberate edit. False if only controllers wrote them, or if they only touch bookkeeping
+/// fields, add an owner, or add or remove a controller's finalizer.
 pub(crate) fn is_edit(changes: &ValueChanges) -> bool {
     let is_edited = |field| !is_bookkeeping(field) && !is_adoption(field, &changes.authors) && !is_release(field);
     changes.fields.iter().any(is_edited) && !are_controllers(&changes.authors)
@@ -119,12 +120,13 @@ pub(crate) fn are_manual(authors: &[String]) -> bool {
     !authors.is_empty() && authors.iter().all(|author| is_manual(author))
 }
 
-/// True if a program that no person runs has set the replicas.
+/// True if one of `authors` wrote through the `scale` subresource, and is not kubectl, Helm or the undo.
 pub(crate) fn has_autoscaler(authors: &[String]) -> bool {
     authors.iter().any(|author| author.ends_with("/scale") && !is_manual(author))
 }
 
-/// True if an object gains an owner or a finalizer, as it does when a controller first sees it.
+/// True if `field` adds an owner reference, or a finalizer that a program wrote. That happens when a controller first
+/// sees an object.
 fn is_adoption(field: &FieldChange, authors: &[String]) -> bool {
     let count = |side: &Option<Value>| side.as_ref().and_then(Value::as_array).map_or(0, Vec::len);
     if field.path == "metadata.finalizers" {
@@ -133,7 +135,7 @@ fn is_adoption(field: &FieldChange, authors: &[String]) -> bool {
     field.path.starts_with("metadata.ownerReferences") && field.old.is_none()
 }
 
-/// True if an object loses only finalizers that a controller no longer needs.
+/// True if `field` is `metadata.finalizers`, and differs only in the finalizers of `FINALIZERS`.
 fn is_release(field: &FieldChange) -> bool {
     if field.path != "metadata.finalizers" {
         return false;

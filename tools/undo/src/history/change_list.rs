@@ -22,12 +22,12 @@ use crate::{KeySelection, KubeRegistry, pb};
 
 /// The longest pause within a Helm run or a cascading deletion. A hook, a rollout or a finalizer may take this long.
 const LONG_PAUSE_MS: u64 = 900_000;
-/// An edit that is repeated this often is routine: `folded` lists only its newest batch.
+/// An edit that occurs in this many batches is routine: `folded` keeps only the newest of them.
 const FOLDED_EDITS: usize = 5;
 /// Beyond this many entries, `take_older` treats the older half of the batches as complete and returns it.
 const HELD_ENTRIES_MAX: usize = 4000;
-/// The deepest folder that `last_below` tracks. For a deeper one, a range of revisions ends at every listed change of
-/// the selection, not only at those below the folder.
+/// The greatest folder depth that `last_below` tracks. For a batch in a deeper folder, any other listed change of the
+/// selection splits the batch's revision range, even one outside that folder.
 const FOLDER_DEPTH_MAX: usize = 16;
 
 /// A batch with its key in `ChangeList::batches`, to which `links` refers.
@@ -52,7 +52,7 @@ pub struct ChangeList<'a> {
     /// counts the keys directly in the folder, and `last_below` also those in subfolders.
     last_in: HashMap<u64, i64>,
     last_below: HashMap<u64, i64>,
-    /// The keys of the newest revision.
+    /// The keys that `newest_revision` changed.
     newest_keys: Vec<Bytes>,
     newest_revision: i64,
 }
@@ -79,7 +79,8 @@ impl<'a> ChangeList<'a> {
         }
     }
 
-    /// Records that a limit ended the read at the change `oldest`, so that the oldest batches may lack their beginning.
+    /// Records that a read limit left the changes before `oldest` unread, so that the oldest batches may lack their
+    /// beginning.
     pub fn cut_at(&mut self, oldest: pb::Moment) {
         self.cut = Some(oldest);
     }
@@ -201,7 +202,8 @@ impl<'a> ChangeList<'a> {
         (is_like && !is_interrupted && batch.reaches(next.last, PAUSE_MS)).then_some(number)
     }
 
-    /// Returns the oldest batches if the list has grown long.
+    /// Removes and returns the older half of the batches if the list has more than `HELD_ENTRIES_MAX` entries.
+    /// Otherwise the result is empty.
     pub fn take_older(&mut self) -> Vec<ChangeBatch> {
         let mut older = folded(take(&mut self.batches));
         let is_long = older.iter().map(|(_, batch)| batch.entries.len()).sum::<usize>() > HELD_ENTRIES_MAX;
@@ -215,7 +217,7 @@ impl<'a> ChangeList<'a> {
         listed(older)
     }
 
-    /// The remaining batches, in the order of their last changes.
+    /// Returns the batches that `take_older` has not returned, in the order of their last changes.
     pub fn finish(mut self) -> Vec<ChangeBatch> {
         self.end_revision();
         listed(folded(self.batches))
@@ -227,7 +229,7 @@ fn release_link(entry: &BatchEntry) -> Option<u64> {
 }
 
 /// Returns the batches to list, in the order of their last changes. A batch outside the selection is listed only if it
-/// is cluster-wide, and the command behind a selected batch may have made it too.
+/// is cluster-scoped, and may come from the same kubectl or Helm command as a selected batch.
 fn listed(batches: Vec<NumberedBatch>) -> Vec<ChangeBatch> {
     let (mut listed, others): (Vec<_>, Vec<_>) = batches.into_iter().partition(|(_, batch)| batch.is_selected);
     for (number, other) in others {
@@ -244,14 +246,14 @@ fn listed(batches: Vec<NumberedBatch>) -> Vec<ChangeBatch> {
     listed.into_iter().map(|(_, batch)| batch).collect()
 }
 
-/// Sorts batches by their last changes, and drops those whose changes are all routine and repeated in later ones.
+/// Sorts batches by their last changes, and drops those whose changes are all routine and repeated in later batches.
 ///
 /// A program that writes all the time would bury a person's change. Its newest batch always stays, with its undo.
 fn folded(batches: HashMap<usize, ChangeBatch>) -> Vec<NumberedBatch> {
     let mut batches = Vec::from_iter(batches);
     batches.sort_unstable_by_key(|(number, batch)| (batch.last.revision, *number));
     let shapes_of = |batch: &ChangeBatch| {
-        // A deletion of several keys at once is rarely routine.
+        // Never drop a batch that deletes several keys in one revision: that is rarely routine.
         let is_bulk = batch.has_deletion && batch.count > batch.writes;
         let stays = is_bulk || batch.first().is_teardown || batch.helm.is_some() || is_manual(batch.tool());
         let entries = if stays || batch.count > batch.entries.len() { &[] } else { batch.entries.as_slice() };

@@ -62,7 +62,7 @@ impl KeySelection {
         KeySelection { names_cluster: true, ..self }.within(cluster)
     }
 
-    /// Returns the known cluster with the longest prefix of `key`. `None` for a plain key, which is in no cluster.
+    /// Returns the known cluster whose prefix is the longest match for `key`. `None` if `key` is in no cluster.
     pub fn cluster_of(&self, key: &[u8]) -> Option<&KubeRegistry> {
         let all = self.clusters.iter().chain([&self.registry]);
         all.filter(|cluster| key.starts_with(cluster.prefix().as_bytes())).max_by_key(|cluster| cluster.prefix().len())
@@ -72,7 +72,7 @@ impl KeySelection {
         self.cluster_of(key).unwrap_or(&self.registry)
     }
 
-    /// The known clusters that lie within the selection.
+    /// Returns the known clusters whose whole prefix is selected.
     pub fn clusters_within(&self) -> Vec<KubeRegistry> {
         self.clusters.iter().filter(|cluster| self.includes_prefix(cluster.prefix())).cloned().collect()
     }
@@ -99,7 +99,8 @@ impl KeySelection {
 }
 
 impl ApiClient {
-    /// All clusters that the user may see. That takes a pass over the names of all keys outside the standard prefix.
+    /// Finds all Kubernetes clusters in the store that the user may read. This scans all keys that begin with `/` and
+    /// are outside `/registry/`, without their values.
     pub async fn registries(&self) -> Result<Vec<KubeRegistry>, Status> {
         let standard = KubeRegistry::new(KubeRegistry::STANDARD);
         let all = with_prefix("/".into());
@@ -113,7 +114,7 @@ impl ApiClient {
         Ok([vec![standard], before, behind].concat())
     }
 
-    /// The clusters within a range of keys.
+    /// Finds the Kubernetes clusters that store objects in the range `keys`.
     pub async fn registries_in(&self, keys: pb::Keys) -> Result<Vec<KubeRegistry>, Status> {
         let mut found = self.with_namespaces(keys.clone()).await?;
         if !found.is_empty() {
@@ -153,8 +154,9 @@ impl ApiClient {
         Ok(found)
     }
 
-    /// Returns the cluster of the first of `keys` that has a history, if that key stores an object. If the value does
-    /// not reveal the prefix, each parent folder is checked for a `kube-system` namespace.
+    /// Returns the cluster of the first of `keys` that has a history. If its value does not reveal the prefix, each
+    /// parent folder is checked for a `kube-system` namespace. `None` if that key stores no object, or no cluster is
+    /// found.
     pub async fn registry_above(&self, keys: pb::Keys) -> Result<Option<KubeRegistry>, Status> {
         let Some(key) = self.first_known(keys).await? else { return Ok(None) };
         let value = self.last_value(&key).await?;

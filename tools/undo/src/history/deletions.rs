@@ -19,12 +19,13 @@ const NAMES_MAX: usize = 3;
 const TEXT_CHARS_MAX: usize = 256;
 const NOT_KEPT_NAMES_MAX: usize = 100;
 
-/// What was deleted.
+/// A summary of the deletions in a range of revisions.
 #[derive(Debug, Default)]
 pub struct Deletions {
-    /// Set if the selection has several clusters. The plain keys then have sums of their own.
+    /// The cluster that this summary covers, if the selection has several. `None` otherwise, and in the separate
+    /// summary of the keys outside every cluster.
     pub cluster: Option<KubeRegistry>,
-    /// By namespace, then by type. Those without a namespace come last.
+    /// The counts per namespace and type, sorted in that order. Groups without a namespace come last.
     pub groups: Vec<DeletedGroup>,
     /// The number of deletions that are in no group, because `GROUPS_MAX` was reached.
     pub ungrouped: u64,
@@ -33,7 +34,8 @@ pub struct Deletions {
     pub missed: MissedKeys,
 }
 
-/// The deleted keys that are worth an undo by themselves. Their dependents come back with them.
+/// Where the deleted keys lie that a user may want back: their namespaces and common prefix. Dependents are left out,
+/// because an undo restores them with their owners.
 #[derive(Debug, Default)]
 pub struct MissedKeys {
     /// At most two of the keys' namespaces, which is enough to tell one from several. `None` stands for keys without
@@ -60,12 +62,12 @@ impl MissedKeys {
         self.shared.is_none()
     }
 
-    /// Returns the namespace of the keys, if all are in the same one.
+    /// Returns the namespace that all the keys are in. `None` if there is no such namespace.
     pub fn only_namespace(&self) -> Option<&str> {
         if self.namespaces.len() == 1 { self.namespaces.first()?.as_deref() } else { None }
     }
 
-    /// True if some are in a namespace, and others are not in that one.
+    /// True if the keys lie in several namespaces, or both inside and outside a namespace.
     pub fn has_several_places(&self) -> bool {
         self.namespaces.len() > 1
     }
@@ -77,7 +79,7 @@ pub struct DeletedGroup {
     pub namespace: Option<String>,
     pub kind: String,
     pub count: u64,
-    /// Those that a finalizer still holds.
+    /// The number of objects whose deletion has begun, but which still exist, for example because of a finalizer.
     pub terminating: u64,
     /// This count and the next two are deletions that need no undo: the key was recreated, a controller owned it, or it
     /// had a lease.
@@ -88,17 +90,17 @@ pub struct DeletedGroup {
     /// owner or namespace, or if the user names them.
     pub owned: u64,
     pub finished: u64,
-    /// Those whose last value is no longer kept, or corrupt.
+    /// The number of deleted keys whose last value is corrupt or no longer kept, apart from those in `not_kept`.
     pub lost: u64,
-    /// The first names of those whose value a compaction has dropped.
+    /// The names of the deleted keys whose last value a compaction has dropped, up to `NOT_KEPT_NAMES_MAX`.
     pub not_kept: Vec<String>,
-    /// The first names, each once.
+    /// The distinct names of the deleted keys, up to `NAMES_MAX`.
     pub names: Vec<String>,
     pub has_more_names: bool,
     pub last: pb::Moment,
 }
 
-/// `Deletions` while they are read.
+/// Accumulates a `Deletions` summary while the deletions are read.
 struct DeletionTally<'a> {
     selection: &'a KeySelection,
     sums: Deletions,
@@ -106,7 +108,8 @@ struct DeletionTally<'a> {
 }
 
 impl Deletions {
-    /// The deletions that began or ended after the revision `since`, up to `now`. With `since` of 0, all that are kept.
+    /// Summarizes the deletions that began or ended after the revision `since`, up to `now`. If `since` is 0, all kept
+    /// deletions count. A selection with several clusters gets one summary per cluster.
     pub async fn find(
         client: &ApiClient,
         selection: &KeySelection,
@@ -192,7 +195,8 @@ async fn each_terminating(
 }
 
 impl KeySelection {
-    /// Excludes each key whose deletion began after the revision `until`, unless it continues an earlier deletion.
+    /// Excludes each key whose deletion began after the revision `until`. A key stays selected if its deletion may be
+    /// part of an earlier cascade, which `was_doomed` decides.
     pub async fn without_deletions_after(self, client: &ApiClient, until: i64) -> Result<KeySelection, ClientError> {
         let now = client.resolve(pb::ResolveRequest::default()).await?.now.unwrap_or_default().revision;
         if until >= now {

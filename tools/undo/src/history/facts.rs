@@ -12,23 +12,23 @@ use objects::keys::Ephemeral;
 /// What an undo does to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ActionKind {
-    /// The key is deleted or terminating.
+    /// Restores a key that is deleted, or an object that is terminating.
     Revive,
     Revert,
     Delete,
 }
 
-/// Why an object is left to Kubernetes, unless the user names it.
+/// The reason why an undo skips an object that Kubernetes maintains, unless the user names the object.
 pub(crate) enum Upkeep {
     Ephemeral(Ephemeral),
-    /// The apiserver makes it again.
+    /// The apiserver recreates the object by itself.
     Repaired,
-    /// With the kind and name of the controller.
+    /// A controller maintains the object. Contains the controller's description, usually its kind and name.
     Controlled(String),
 }
 
-/// The objects that Kubernetes creates in a namespace as soon as it is active. Their creation would fail the compares
-/// of a later transaction of the undo.
+/// The folder and name of each object that Kubernetes creates in a namespace as soon as it is active. If an undo
+/// restored them in a later transaction than the namespace, that transaction's compares would fail.
 pub(crate) const MADE_AT_ONCE: [(&str, &str); 2] = [("configmaps", "kube-root-ca.crt"), ("serviceaccounts", "default")];
 /// The fields that people add to a ServiceAccount. They are the only sign of an edit: a ServiceAccount that Kubernetes
 /// has created has no `managedFields`, even after an edit.
@@ -42,19 +42,19 @@ const AUTOMANAGED: [&str; 2] = [
     "/metadata/labels/kube-aggregator.kubernetes.io~1automanaged",
     "/metadata/annotations/apf.kubernetes.io~1autoupdate-spec",
 ];
-/// The objects that a controller makes again without loss.
+/// The registry folders of the types that a controller recreates without loss.
 const MADE_AGAIN: [&str; 3] = ["pods", "endpointslices", "services/endpoints"];
 
 pub(crate) fn is_made_again(folder: &str) -> bool {
     MADE_AGAIN.contains(&folder)
 }
 
-/// True for the objects whose content is lost if a controller makes them anew.
+/// True if `folder` holds volumes, claims or Secrets, whose data are lost if a controller recreates the object.
 pub(crate) fn contains_data(folder: &str) -> bool {
     [CLAIMS, VOLUMES, "secrets"].contains(&folder)
 }
 
-/// False for the types that only contain data: they have neither a status nor a generation.
+/// False for the folders of Secrets and ConfigMaps, which have neither a status nor a generation. True for all others.
 pub(crate) fn has_status(folder: &str) -> bool {
     !["secrets", "configmaps"].contains(&folder)
 }
@@ -64,38 +64,41 @@ pub(crate) fn has_status(folder: &str) -> bool {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ObjectFacts {
     pub(crate) is_object: bool,
-    /// An apiserver wrote it, but encrypted, or in an encoding or of a type that is unknown here.
+    /// True if the value seems to be an object but cannot be read: it is encrypted, or its encoding or type is unknown
+    /// here.
     pub(crate) is_opaque: bool,
     pub(crate) is_terminating: bool,
     pub(crate) has_finalizers: bool,
     pub(crate) generation: i64,
     pub(crate) uid: String,
     pub(crate) owners: Vec<OwnerLink>,
-    /// The name of the PersistentVolume that it is or claims.
+    /// For a PersistentVolume its own name, and for a PersistentVolumeClaim its `spec.volumeName`. Otherwise `None`.
     pub(crate) volume: Option<String>,
-    /// As a PersistentVolume, the uid of its claim.
+    /// For a PersistentVolume, the uid in `spec.claimRef`. Otherwise empty.
     pub(crate) claim_uid: Box<str>,
     /// For a ConfigMap or a Secret, a hash of its data. Only `in_folder` sets it.
     data_hash: Option<u64>,
     pub(crate) is_secret: bool,
     pub(crate) is_namespace: bool,
-    /// Set for an event or a lease. A readable object is recognized by its `kind`, so its key does not matter.
+    /// Which kind of event or lease the object is; `None` for other objects. A readable object is recognized by its
+    /// `kind`, so its key does not matter.
     pub(crate) ephemeral: Option<Ephemeral>,
-    /// It is a Secret that Kubernetes deletes while its ServiceAccount is missing.
+    /// True for a ServiceAccount token Secret, which Kubernetes deletes while its ServiceAccount is missing.
     pub(crate) is_account_token: bool,
     /// `Some` only for the ServiceAccount `default`: true if it has settings that Kubernetes would not recreate.
     pub(crate) is_custom_account: Option<bool>,
     /// The object is neither finished nor suspended. Meaningful only for a Job or a CronJob.
     pub(crate) has_work_left: bool,
-    /// It is a Job or a pod that has ended.
+    /// True for a Job or a Pod that has succeeded or failed.
     pub(crate) is_finished: bool,
-    /// Only Kubernetes' controllers manage its fields.
+    /// True if all of the object's field managers, apart from the undo, are controllers of Kubernetes.
     pub(crate) is_generated: bool,
-    /// kubectl or Helm manages one of its fields.
+    /// True if kubectl or Helm is among the object's field managers.
     pub(crate) is_manual: bool,
-    /// kubectl or Helm set its owners, as `kubectl create job --from` does. So no controller made it, or makes it again.
+    /// True if kubectl or Helm set the owner references, as `kubectl create job --from` does. Then no controller
+    /// created the object, and none recreates it.
     has_manual_owners: bool,
-    /// It is marked as an object that a running apiserver makes again.
+    /// True if the object has one of the `AUTOMANAGED` marks, so a running apiserver recreates it.
     is_automanaged: bool,
 }
 
@@ -211,7 +214,7 @@ impl ObjectFacts {
         if self.is_opaque { ObjectFacts { ephemeral: Ephemeral::of_key(key), ..self } } else { self }
     }
 
-    /// True for an object, readable or not.
+    /// True if the value is a Kubernetes object, readable or not.
     pub(crate) fn is_of_apiserver(&self) -> bool {
         self.is_object || self.is_opaque
     }
@@ -221,8 +224,8 @@ impl ObjectFacts {
         !self.is_opaque && !other.is_opaque && self.uid == other.uid
     }
 
-    /// True if `new`, another object with the same name, lacks this object's data, so that the data stay lost. Equal
-    /// data do not count as lost: controllers create some ConfigMaps in each namespace, always with the same data.
+    /// True if `new` is a recreated object (same name, other uid) that lacks this object's data. Equal data do not
+    /// count as lost: controllers create some ConfigMaps in each namespace, always with the same data.
     pub(crate) fn is_displaced_by(&self, new: &ObjectFacts, folder: &str) -> bool {
         let has_other_data = self.data_hash.zip(new.data_hash).map_or(contains_data(folder), |(old, new)| old != new);
         has_other_data && !self.has_uid_of(new)
@@ -234,11 +237,11 @@ impl ObjectFacts {
         self.is_opaque && (is_made_again(folder) || folder == "jobs")
     }
 
-    /// Returns the owner reference whose controller has most likely deleted this object. For a PersistentVolumeClaim
-    /// only a Pod counts, because controllers delete no other claims.
+    /// Returns the owner reference whose controller has most likely deleted this object. `None` if no owner explains
+    /// the deletion. For a PersistentVolumeClaim only a Pod counts, because controllers delete no other claims.
     pub(crate) fn deleting_owner(&self, folder: &str) -> Option<&OwnerLink> {
-        // A ConfigMap or a Secret that a person has edited is not left to its controller, which would recreate it
-        // without the edits.
+        // If kubectl or Helm has written the object, only an owner with `controller: true` counts. For such a ConfigMap
+        // or Secret none counts, because its controller would recreate it without the edits.
         let controls = |owner: &OwnerLink| owner.is_controller && !self.has_manual_owners && has_status(folder);
         let mut in_charge = self.owners.iter().filter(|owner| !self.is_manual || controls(owner));
         in_charge.find(|owner| folder != CLAIMS || owner.kind == "Pod")

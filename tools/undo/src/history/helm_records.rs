@@ -1,4 +1,4 @@
-//! Recognizes the records in which Helm keeps the revisions of a release, and the runs of Helm that they prove.
+//! Recognizes Helm's release records (`sh.helm.release.v1.*`), and tells from them which changes one Helm command made.
 
 use objects::ReadableValue;
 use serde_json::Value;
@@ -17,7 +17,8 @@ pub(crate) fn release_of(key: &[u8]) -> Option<(&str, u64)> {
     Some((release, number.parse().ok()?))
 }
 
-/// True for a readable record that Helm has written in the middle of a run. Such a record blocks the next upgrade.
+/// True for a Helm release record whose status is `pending-*` or `uninstalling`. Such a record blocks the next upgrade.
+/// False if the record is encrypted.
 pub(crate) fn is_unfinished(key: &[u8], value: &[u8]) -> bool {
     is_at_work(&status_of(key, value))
 }
@@ -36,10 +37,10 @@ fn status_of(key: &[u8], value: &[u8]) -> String {
         .to_owned()
 }
 
-/// A record or an object of a release.
+/// Ties a changed key to a Helm release. The key is a release record, or an object that the release manages.
 #[derive(Clone, Debug)]
 pub(super) struct HelmPart {
-    /// Spelt `NAMESPACE/NAME`.
+    /// The Helm release, as `NAMESPACE/NAME`.
     pub(super) release: String,
     /// The `status` label of a release record; `None` for an object of the release. Empty if the record is encrypted.
     pub(super) status: Option<String>,
@@ -59,7 +60,8 @@ impl HelmPart {
     }
 }
 
-/// How far an install, upgrade, rollback or uninstall is. It lasts from the first write of its record to the last.
+/// The progress of a Helm run: an install, upgrade, rollback or uninstall. A run lasts from the first write of its
+/// release record to the last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HelmStage {
     AtWork,
@@ -70,7 +72,7 @@ pub(super) enum HelmStage {
 }
 
 impl ChangeBatch {
-    /// For a run of Helm, its release as `NAMESPACE/NAME`. It is not escaped.
+    /// Returns the Helm release as `NAMESPACE/NAME`, unescaped. `None` if the batch is not a run of Helm.
     pub fn release(&self) -> Option<&str> {
         self.helm.and(self.first().helm.as_ref()).map(|part| part.release.as_str())
     }
@@ -108,7 +110,8 @@ impl ChangeBatch {
         let next = match status {
             Some(_) if entry.key != record.key => HelmStage::Ending,
             Some(status) if is_at_work(status) && entry.kind == WriteKind::Edit => stage,
-            // Helm also writes its record before each hook.
+            // This write of an encrypted record does not end the run, because Helm also writes the record before each
+            // hook.
             Some("") if stage == HelmStage::AtWork && !is_uninstall => stage,
             Some(_) => HelmStage::Over,
             None if matches!(release_of(&record.key), Some((_, 1))) => HelmStage::Ending,

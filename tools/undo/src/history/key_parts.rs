@@ -8,10 +8,10 @@ const FOLDER_DEPTH: usize = 2;
 /// The longest key or prefix that a suggested command names.
 pub(crate) const TARGET_BYTES_MAX: usize = 512;
 
-/// The parts of a key. They are escaped.
+/// The namespace, type and name of a key, escaped for printing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyParts {
-    /// The namespace that the object is in, or that it is.
+    /// The object's namespace, or its own name if it is a Namespace. `None` for other keys.
     pub namespace: Option<String>,
     /// A type such as `configmaps`, or a folder such as `/app/users/`.
     pub kind: String,

@@ -13,7 +13,7 @@ use crate::{ApiClient, ClientError, KeySelection, pb};
 /// The most namespaces that a hint names.
 const HINTED_MAX: usize = 5;
 
-/// What a user has typed.
+/// The command-line arguments that name a key, an object or a type.
 #[derive(Clone, Copy, Debug)]
 pub struct TypedName<'a> {
     /// A key, TYPE/NAME or TYPE.
@@ -22,8 +22,8 @@ pub struct TypedName<'a> {
     pub name: Option<&'a str>,
     pub namespace: Option<&'a str>,
     pub all_namespaces: bool,
-    /// If set, a name without a history resolves to its likeliest key instead of failing. Files on disk may still
-    /// contain the values of that key.
+    /// If true, a name without a history resolves to its likeliest key instead of failing. The store's files on disk
+    /// may still contain values of that key.
     pub may_have_vanished: bool,
 }
 
@@ -128,7 +128,8 @@ impl TypedName<'_> {
         let hint = namespace_hint(&elsewhere);
         match found.as_slice() {
             [key] => Ok(KeySelection::key(registry.clone(), key.clone())),
-            // Without `-n`, the user more likely means the object of that name in another namespace.
+            // Guess the key, unless `-n` is missing and another namespace has an object of that name. The user then
+            // more likely means that object.
             [] if self.may_have_vanished && (self.namespace.is_some() || elsewhere.is_empty()) => {
                 let key = match (KubeRegistry::folder_of(kind), self.may_be_key()) {
                     (None, true) => self.word.to_owned().into(),

@@ -1,4 +1,4 @@
-//! Reads the changes outside a namespace that may belong with those in it.
+//! Reads the changes outside a namespace that may come from the same commands as the changes in it.
 //!
 //! Those are cluster-wide objects, and the objects of the namespace's Helm releases. Values are read in bulk only
 //! around a run of Helm, because only an object's annotations name its release. Otherwise keys are read first, and

@@ -1,4 +1,4 @@
-//! The keys that a user means: one key, a prefix, or a namespace or definition with its objects.
+//! The keys that a user selects: one key, a prefix, or a namespace or CRD with its objects.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::{ApiClient, ClientError, one_key, pb, when};
 pub struct KeySelection {
     pub keys: pb::Keys,
     pub(crate) registry: KubeRegistry,
-    /// The key of a namespace or a definition that is selected with all its objects.
+    /// The key of the namespace or CRD that is selected with all its objects. `None` for other selections.
     pub(crate) container: Option<Bytes>,
     /// The clusters of the store, as far as they are known.
     pub(super) clusters: Arc<[KubeRegistry]>,
@@ -31,7 +31,7 @@ pub(crate) fn with_prefix(prefix: Bytes) -> pb::Keys {
     pb::Keys { range_end, ..one_key(start.bytes().clone()) }
 }
 
-/// The keys of the registry that contain a text.
+/// Builds a filter for the keys below the prefix of `registry` that contain `text`.
 pub(crate) fn containing(registry: &KubeRegistry, text: &str) -> pb::Keys {
     pb::Keys { contains: text.to_owned().into(), ..with_prefix(registry.prefix().to_owned().into()) }
 }
@@ -56,7 +56,7 @@ impl KeySelection {
         KeySelection::new(registry, with_prefix(prefix.to_owned().into()))
     }
 
-    /// All objects.
+    /// Selects all keys below the prefix of `registry`.
     pub fn registry(registry: KubeRegistry) -> KeySelection {
         let keys = containing(&registry, "");
         KeySelection::new(registry, keys)
@@ -71,22 +71,22 @@ impl KeySelection {
         KeySelection { keys: one_key(key), container: None, spared: Arc::default(), ..self.clone() }
     }
 
-    /// A namespace of the same cluster.
+    /// Selects the namespace `name` with its objects, in this selection's cluster.
     pub(crate) fn of_namespace(&self, name: &str) -> KeySelection {
         self.of_key(self.registry.key(NAMESPACES, name)).with_contents()
     }
 
-    /// The objects of the same cluster.
+    /// Selects all objects of this selection's cluster.
     pub(crate) fn of_all_objects(&self) -> KeySelection {
         KeySelection { keys: containing(&self.registry, ""), ..self.of_key(Bytes::new()) }
     }
 
-    /// True if the keys were chosen as a namespace, a definition or a cluster.
+    /// True if the selection is a namespace, a CRD or a whole cluster, and not an arbitrary key or prefix.
     pub(crate) fn has_only_objects(&self) -> bool {
         self.container.is_some() || self.keys == containing(&self.registry, "")
     }
 
-    /// Widens the key of a namespace or a definition to its objects.
+    /// If the selected key is a namespace or a CRD, adds its objects. Returns any other selection unchanged.
     pub fn with_contents(self) -> KeySelection {
         let keys = match self.registry.parse(&self.keys.key) {
             Some(ObjectKey { folder: NAMESPACES, name, .. }) => {
@@ -108,7 +108,7 @@ impl KeySelection {
         is_namespace.then(|| KeySelection { keys, container: None, ..self.clone() })
     }
 
-    /// The part of the selection that lies in a cluster; `None` if there is none.
+    /// Returns the part of the selection that lies in `cluster`; `None` if there is none.
     pub fn within(self, cluster: &KubeRegistry) -> Option<KeySelection> {
         if self.includes_prefix(cluster.prefix()) {
             return Some(KeySelection { keys: containing(cluster, ""), registry: cluster.clone(), ..self });
@@ -116,7 +116,7 @@ impl KeySelection {
         self.keys.key.starts_with(cluster.prefix().as_bytes()).then_some(self)
     }
 
-    /// True for the key of a namespace or a definition.
+    /// True for the key of a namespace or a CRD.
     pub fn is_container(&self, key: &[u8]) -> bool {
         [NAMESPACES, DEFINITIONS].contains(&self.registry_of(key).folder(key))
     }
@@ -129,12 +129,12 @@ impl KeySelection {
         self.keys.range_end.is_empty()
     }
 
-    /// The one key, or the namespace or definition, that the user named.
+    /// Returns the single key, namespace or CRD that the user named. `None` for a prefix.
     pub fn named_key(&self) -> Option<&Bytes> {
         if self.is_one_key() { Some(&self.keys.key) } else { self.container.as_ref() }
     }
 
-    /// True if the user named this very key.
+    /// True if the user named `key` itself, and not just a prefix, namespace or CRD that includes it.
     pub(crate) fn names(&self, key: &Bytes) -> bool {
         self.named_key() == Some(key)
     }
@@ -177,7 +177,7 @@ impl KeySelection {
         Ephemeral::in_folder(self.registry_of(key).folder(key)).is_some()
     }
 
-    /// The keys of an object's namespace and definition.
+    /// Returns the keys of the namespace and the CRD of the object at `key`, as far as it has them.
     pub(crate) fn containers_of(&self, key: &[u8]) -> Vec<Bytes> {
         let registry = self.registry_of(key);
         let Some(object) = registry.parse(key) else { return Vec::new() };
@@ -203,7 +203,7 @@ impl KeySelection {
         Ok(false)
     }
 
-    /// True if any of the keys exists at a revision.
+    /// True if any selected key exists at `revision`.
     pub async fn exists_at(&self, client: &ApiClient, revision: i64) -> Result<bool, ClientError> {
         let mut living = client.living(self.keys.clone(), revision).await?;
         while let Some(found) = living.next().await? {
@@ -214,7 +214,7 @@ impl KeySelection {
         Ok(false)
     }
 
-    /// True for the empty prefix.
+    /// True if the selection is the empty prefix, which matches every key.
     pub fn is_whole_store(&self) -> bool {
         self.keys == with_prefix(Bytes::new())
     }
@@ -237,7 +237,7 @@ impl KeySelection {
         let container = self.container.as_ref().and_then(|key| self.registry.parse(key));
         match (self.registry.parse(&gap.key), container) {
             (Some(ObjectKey { namespace: Some(_), .. }), _) => self.has(&gap.key),
-            // The prefix ends within the name of a namespace.
+            // The gap's prefix may end within a namespace's name, so compare it with the start of the selected name.
             (Some(busy), Some(ObjectKey { folder: NAMESPACES, name, .. })) => name.starts_with(busy.name),
             (_, Some(ObjectKey { folder: DEFINITIONS, name, .. })) => {
                 let (plural, group) = name.split_once('.').unwrap_or_default();
@@ -248,10 +248,11 @@ impl KeySelection {
         }
     }
 
-    /// Returns those of `gaps` that affect the selection and whose history begins after the revision `from`. The gaps
-    /// that every cluster has for its events and leases are left out.
+    /// Returns those of `gaps` that affect the selection and whose keys lack history until after the revision `from`.
+    /// The gaps that every cluster has for its events and leases are left out.
     pub fn notable_gaps<'a>(&'a self, gaps: &'a [pb::Gap], from: i64) -> impl Iterator<Item = &'a pb::Gap> {
-        // The server skips the events and leases below the standard prefix, whatever the prefix of this cluster is.
+        // Check the standard prefix too: the server keeps no history of the events and leases there, whatever the
+        // prefix of this cluster is.
         let registries = [self.registry.clone(), KubeRegistry::new(KubeRegistry::STANDARD)];
         let is_routine = move |key: &[u8]| {
             let object = [key, b"x"].concat();
@@ -263,8 +264,8 @@ impl KeySelection {
         })
     }
 
-    /// Describes the gaps of the selection whose history begins after the revision `from`. Adjacent gaps with the same
-    /// revision and reason share one line.
+    /// Describes those of `gaps` that affect the selection and whose keys lack history until after the revision `from`.
+    /// Adjacent gaps with the same revision and reason share one line.
     pub fn gap_notes(&self, gaps: &[pb::Gap], from: i64) -> Vec<String> {
         let gaps: Vec<_> = gaps.iter().filter(|gap| gap.begins > from && self.may_be_in(gap)).collect();
         let note = |same: &[&pb::Gap]| {
@@ -292,13 +293,13 @@ impl KeySelection {
     }
 }
 
-/// What a resolved moment says about the extent of the kept history.
+/// Methods on a `ResolveResponse` that tell which part of the history is missing.
 pub trait HistoryExtent {
     /// Returns a note for the user if `asked` lay before the kept history, and so resolved to the oldest retained
     /// revision.
     fn oldest_retained_note(&self, asked: when::When) -> Option<String>;
 
-    /// Drops the gaps that hide no deletion.
+    /// Removes the history gaps in which all deletions are still kept, since they do not affect a list of deletions.
     fn for_deletions(self) -> Self;
 }
 

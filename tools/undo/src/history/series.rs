@@ -15,7 +15,8 @@ const REVISIONS_MIN: usize = 10;
 const HEARTBEATS_MIN: usize = 3;
 const PATTERN_BYTES_MAX: usize = 64;
 
-/// Hashes of a key without its digits, of the new value's beginning without its digits, and of that beginning.
+/// Three hashes by which the writes of one script are recognized: of the key without digits, of the new value's first
+/// bytes without digits, and of those bytes unchanged.
 pub(super) type WritePatterns = [u64; 3];
 
 pub(super) fn patterns(key: &[u8], value: &[u8]) -> WritePatterns {

@@ -21,7 +21,7 @@ pub fn is_secret(key: &[u8], value: Option<&ReadableValue>) -> bool {
     objects::keys::may_be_secret(key) || kind.is_some_and(|kind| kind == "Secret")
 }
 
-/// The diff of two stored versions.
+/// Returns the field changes between the stored values `old` and `new`.
 pub(crate) fn compared(old: &[u8], new: &[u8]) -> ValueChanges {
     let mut changes = ValueChanges::between(Some(&ReadableValue::of(old)), &ReadableValue::of(new));
     find_zero_fields(&mut changes, old, new);
@@ -47,7 +47,7 @@ fn find_zero_fields(changes: &mut ValueChanges, old: &[u8], new: &[u8]) {
     }
 }
 
-/// A change with its values read and compared.
+/// A change of one key, with its decoded values and the diff of their fields.
 #[derive(Debug)]
 pub struct ChangeStory {
     pub change: pb::Change,
@@ -59,7 +59,7 @@ pub struct ChangeStory {
     pub value: Option<ReadableValue>,
 }
 
-/// A line of `-o json`. The members are in alphabetical order, as in the values.
+/// A line of `-o json`. The fields are in alphabetical order, like the JSON keys within `value`.
 #[derive(Serialize)]
 struct StoryJson<'a> {
     action: &'a str,
@@ -120,7 +120,7 @@ impl ChangeStory {
         self.change.before_is_not_kept || self.change.after_is_not_kept
     }
 
-    /// False if no field has changed.
+    /// True if a field has changed, or if that is unknown because a value was not kept.
     pub fn has_news(&self) -> bool {
         self.lacks_value() || !self.changes.fields.is_empty()
     }
@@ -130,7 +130,8 @@ impl ChangeStory {
         self.verb == "changed" && self.change.before.is_none()
     }
 
-    /// False if a value stayed the same, or only its status or the bookkeeping of controllers changed.
+    /// True if the change is a deliberate edit of an existing key, or may be one because a value was not kept. False
+    /// for a creation, a deletion, an unchanged value, and a change of only the status or of controllers' bookkeeping.
     pub fn is_edit(&self) -> bool {
         let (Some(before), Some(after)) = (&self.change.before, &self.change.after) else { return false };
         if self.lacks_value() {
@@ -171,7 +172,7 @@ impl ChangeStory {
         fields.filter(|field| !bookkeeping::is_bookkeeping(field) && !bookkeeping::is_of_deletion(field)).collect()
     }
 
-    /// The story without an object's status; `None` if nothing else changed.
+    /// Removes an object's status fields from the diff. `None` if nothing else changed.
     pub fn without_status(mut self) -> Option<ChangeStory> {
         if self.change.before.is_none() || self.value.as_ref().and_then(ReadableValue::object).is_none() {
             return Some(self);
@@ -185,7 +186,7 @@ impl ChangeStory {
         self.has_news().then_some(self)
     }
 
-    /// As in `changed by kubectl-set`.
+    /// Returns the verb and the field managers, as in `changed by kubectl-set`.
     pub fn headline(&self) -> String {
         match self.changes.authors.as_slice() {
             _ if self.lacks_value() => format!("{} (value not kept)", self.verb),
@@ -210,7 +211,7 @@ impl ChangeStory {
         self.metadata().and(self.change.after.as_ref()).map(|version| version.mod_revision.to_string())
     }
 
-    /// The escaped line of `-o json`.
+    /// Formats the change as one escaped line of `-o json`. The values of a Secret are left out unless `shows_secrets`.
     pub fn json(&self, shows_secrets: bool) -> String {
         let redacted = !shows_secrets && self.is_of_secret();
         let fields = self.changes.fields.iter().map(|field| {

@@ -21,7 +21,8 @@ use crate::{ApiClient, ChangeStory, KeySelection, KubeRegistry, pb};
 const COMPACTION_KEY: &str = "compact_rev_key";
 
 impl ChangeStory {
-    /// True for a creation, an edit or the first write of a deletion, unless Kubernetes made it.
+    /// True if a person or their tool seems to have made the change: it is a creation, an edit or the first write of a
+    /// deletion, and not the work of a controller or an autoscaler.
     pub async fn is_by_user(&self, client: &ApiClient, selection: &KeySelection) -> Result<bool, Status> {
         let registry = selection.registry_of(&self.change.key);
         Ok(self.seems_by_user(selection) && !self.is_autoscaling(client, registry).await?)

@@ -7,7 +7,7 @@ use rustls::{AlertDescription, CertificateError, Error};
 use super::starting_member::MAY_BE_STARTING;
 use super::{DialFlags, Trust};
 
-/// True if the server does not offer HTTP/2.
+/// True if the TLS handshake failed because ALPN found no common protocol: the server does not offer HTTP/2.
 pub(super) fn lacks_http2(error: &io::Error) -> bool {
     let cause = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     matches!(cause, Some(Error::AlertReceived(AlertDescription::NoApplicationProtocol)))

@@ -42,7 +42,7 @@ const START_PAUSE: Duration = Duration::from_millis(20);
 const SILENCE: Duration = Duration::from_millis(200);
 /// The longest body of an HTTP response that is read, in bytes.
 const BODY_BYTES_MAX: usize = 4096;
-/// The preface of HTTP/2, and empty settings.
+/// The HTTP/2 client connection preface, with an empty SETTINGS frame.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const DEFAULT_PORT: u16 = 2379;
 const GRPC: &str = "application/grpc";
@@ -56,7 +56,8 @@ pub enum DialFailure {
     /// The member is still starting. Contains the "not ready" error from its `/readyz` response.
     #[error("the member is starting or migrating ({0})")]
     Starting(String),
-    /// The server has ended the connection before its first frame.
+    /// The server refused HTTP/2 in the TLS handshake, or closed the connection before its first frame. Contains the
+    /// message for the user.
     #[error("{0}")]
     NoHttp2(String),
     #[error("{0}")]
@@ -77,9 +78,9 @@ impl DialFailure {
 /// The TLS settings of a connection.
 #[derive(Clone, Debug)]
 pub struct Trust {
-    /// The CAs, one of which must have issued the server's certificate.
+    /// The file with the CA certificates. One of them must have issued the server's certificate.
     pub cacert: Option<PathBuf>,
-    /// Our own certificate and its key, for servers that ask for one.
+    /// The files of the client certificate and of its private key, for servers that ask for one.
     pub own: Option<(PathBuf, PathBuf)>,
     pub flags: &'static DialFlags,
 }
@@ -111,12 +112,12 @@ pub struct Target {
     pub typed: String,
     /// The URL, for messages.
     pub name: String,
-    /// Always has the scheme `http://`: our connector adds TLS, and tonic does not know of it.
+    /// The URI that tonic gets. Its scheme is always `http://`: our connector adds TLS, and tonic does not know of it.
     uri: Uri,
     socket: Option<PathBuf>,
     tls: Option<Arc<ClientConfig>>,
     trust: Trust,
-    /// Until then, a refused connection and a starting member are tried again.
+    /// The time until which a refused connection or a starting member is retried.
     start_deadline: Instant,
     reconnects: bool,
 }
@@ -126,7 +127,7 @@ pub struct FirstAnswer {
     pub channel: Channel,
     /// The headers and the trailers. At a TLS port that also serves HTTP, etcd sends its gRPC error in the trailers.
     pub headers: HeaderMap,
-    /// Empty if the body is too long or incomplete.
+    /// The response body. Empty if it is too long or incomplete.
     pub body: Bytes,
 }
 
@@ -193,7 +194,8 @@ impl Target {
         self.reconnects = false;
     }
 
-    /// Connects and sends an HTTP GET for `path`. Any answer shows that the server has accepted us.
+    /// Connects and sends an HTTP GET for `path`. Any response, whatever its status, shows that the server has accepted
+    /// the connection.
     pub async fn ask(&self, path: &'static str, timeout: Duration) -> Result<FirstAnswer, DialFailure> {
         self.send(|| http::Request::get(path).body(Body::empty()).expect("the path is valid"), timeout).await
     }
@@ -223,7 +225,7 @@ impl Target {
         self.socket.is_none().then_some((host, self.uri.port_u16().unwrap_or(DEFAULT_PORT)))
     }
 
-    /// True if the endpoint means the caller's own machine, whichever that is.
+    /// True for a unix socket, `localhost` or a loopback address.
     pub fn is_local(&self) -> bool {
         self.address()
             .is_none_or(|(host, _)| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()))
@@ -265,13 +267,15 @@ impl Target {
         }
     }
 
-    /// Resolves only if the server leaves the greeting of HTTP/2 unanswered, and says over HTTP/1 that it is starting.
+    /// Detects a starting member that accepts connections without serving them. Resolves only if the server leaves the
+    /// HTTP/2 preface unanswered, and its `/readyz` says over HTTP/1 that it is starting.
     async fn held_by_start(&self) -> DialFailure {
         tokio::time::sleep_until(self.start_deadline.max(Instant::now() + SILENCE).into()).await;
 
         let starting = async {
             let Some(failure @ DialFailure::Starting(_)) = self.ask_readiness().await else { return pending().await };
-            // A server that has only just opened its port answers both connections at about the same time.
+            // Give the HTTP/2 connection time to answer too: a server that has only just opened its port answers both
+            // connections at about the same time.
             tokio::time::sleep(SILENCE).await;
             failure
         };
@@ -376,7 +380,7 @@ impl Target {
         }
     }
 
-    /// Asks over HTTP/1 why the server takes no HTTP/2. `None` if it does not answer there either.
+    /// Requests `/readyz` over HTTP/1 to learn why the server refuses HTTP/2. `None` if it does not answer that either.
     async fn ask_readiness(&self) -> Option<DialFailure> {
         let stream = self.open(HTTP1).await.ok()?;
         let authority = self.uri.authority().map_or("", |authority| authority.as_str());

@@ -14,7 +14,8 @@ pub(super) const MAY_BE_STARTING: &str = "the server takes no gRPC connection: e
 /// The most bytes of a response that are read.
 const RESPONSE_BYTES_MAX: u64 = 16 << 10;
 
-/// Returns the response to `/readyz`, with its head. Fails if the server does not speak HTTP/1 on this connection.
+/// Returns the whole response to `/readyz`, with status line and headers. Fails if the server does not speak HTTP/1 on
+/// this connection.
 pub(super) async fn readiness(mut stream: impl AsyncRead + AsyncWrite + Unpin, authority: &str) -> io::Result<String> {
     // Version 1.0 rules out a body in chunks, and ends the connection after the response.
     stream.write_all(format!("GET /readyz HTTP/1.0\r\nhost: {authority}\r\n\r\n").as_bytes()).await?;
