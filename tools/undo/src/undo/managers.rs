@@ -15,8 +15,8 @@ use super::merge::Sides;
 use crate::history::bookkeeping::{MANAGERS, UNDO_MANAGER};
 use crate::history::facts::{items, text};
 
-/// Builds the `managedFields` with an edit reversed. Each manager loses the fields that the edit gave it, and regains
-/// those that the edit took from it. Returns `None` if no manager owns a field afterwards.
+/// Builds the living object's `managedFields` with an edit reversed. Each manager loses the fields that the edit gave
+/// it, and regains those that the edit took from it. Returns `None` if no manager owns a field afterwards.
 pub(super) fn reversed(sides: Sides<'_>) -> Option<Value> {
     let [before, after, living] = sides.map(|list| {
         let identity = |entry| ["/operation", "/manager", "/subresource", "/apiVersion"].map(|path| text(entry, path));
@@ -48,7 +48,7 @@ pub(super) fn reversed(sides: Sides<'_>) -> Option<Value> {
     if entries.is_empty() { None } else { Some(entries.into()) }
 }
 
-/// The paths to the leaves of a `fieldsV1`.
+/// Returns the path to each leaf of `set`, the `fieldsV1` tree of a `managedFields` entry.
 fn field_paths(set: &Value) -> BTreeSet<Vec<&str>> {
     let mut paths = BTreeSet::new();
     for (name, inner) in set.as_object().into_iter().flatten() {
@@ -61,8 +61,8 @@ fn field_paths(set: &Value) -> BTreeSet<Vec<&str>> {
     paths
 }
 
-/// Adds the undo's entry to the `managedFields` of `value`. Returns `value` unchanged if neither it nor `replaced` has
-/// `managedFields`, or if it cannot be decoded exactly.
+/// Adds the undo's entry to the `managedFields` of `value`. Returns `value` unchanged if it cannot be decoded exactly,
+/// or if neither it nor `replaced`, the value that it overwrites, has `managedFields`.
 pub(super) fn signed(value: Bytes, replaced: Option<&Bytes>) -> Bytes {
     let replaced = ReadableValue::of(replaced.map_or(&[], |replaced| replaced));
     with_entry(&value, &replaced).map_or(value, Bytes::from)

@@ -46,7 +46,7 @@ const ITEM_KEYS: [[&str; 2]; 7] = [
     ["host", ""],
 ];
 
-/// One part of an object before the edit, after it, and now.
+/// Three versions of one part of an object: before the edit, after it, and now. `None` means that the part is absent.
 pub(super) type Sides<'a> = [Option<&'a Value>; 3];
 
 /// Who made the latest change to `spec.replicas` after the edit that is being reversed.
@@ -67,7 +67,7 @@ impl Scaler {
 pub(super) struct ReversedEdit {
     /// The merged value. A field in conflict has its value from before the edit.
     pub(super) value: Vec<u8>,
-    /// The later changes to the edit's fields.
+    /// The conflicts: later changes to fields that the edit had also changed.
     pub(super) conflicts: Vec<FieldChange>,
 }
 
@@ -139,7 +139,7 @@ impl TreeMerge {
         before.cloned()
     }
 
-    /// Merges a value part by part. Returns `None` for a value that changes only as a whole.
+    /// Merges a map, list or structure member by member. Returns `None` if the value can only be merged as a whole.
     fn parts(&mut self, path: &str, sides: Sides<'_>) -> Option<Value> {
         let present = || sides.into_iter().flatten();
         if path == LAST_APPLIED {
@@ -163,7 +163,8 @@ impl TreeMerge {
         Some(members.into())
     }
 
-    /// Merges a list. The living items keep their order, and a removed item returns after its old neighbour.
+    /// Merges a list item by item. The living items keep their order, and an item that the edit removed is put back
+    /// after its old predecessor. Returns `None` if the items have no unique key, or if the edit reordered them.
     fn items(&mut self, path: &str, sides: Sides<'_>) -> Option<Value> {
         let lists = ITEM_KEYS.iter().find_map(|key| {
             let [before, after, living] = sides.map(|side| KeyedList::of(path, side, *key));
@@ -209,7 +210,8 @@ fn is_map(path: &str) -> bool {
 }
 
 /// Merges the manifest in kubectl's `last-applied-configuration` annotation in the same way as the object. The next
-/// `kubectl apply` uses that manifest to decide which fields to remove.
+/// `kubectl apply` uses that manifest to decide which fields to remove. Returns `None` if a version of the annotation
+/// is missing or unreadable.
 fn last_applied(sides: Sides<'_>) -> Option<Value> {
     let [before, after, living] = sides.map(|side| exact_tree(side?.as_str()?.as_bytes()));
     let manifest = TreeMerge::default().value("", [Some(&before?), Some(&after?), Some(&living?)])?;
@@ -241,7 +243,7 @@ impl<'a> KeyedList<'a> {
         Some(keyed)
     }
 
-    /// The first item of this list that neither of the others has.
+    /// Returns the first item of this list whose label is in neither of `others`, if there is one.
     fn own_item(&self, others: [&KeyedList<'_>; 2]) -> Option<&Value> {
         let label = self.labels.iter().find(|label| others.iter().all(|other| !other.items.contains_key(*label)))?;
         self.items.get(label).copied()

@@ -1,4 +1,5 @@
 //! Plans, writes and checks an undo. Functions with a client only read; functions without one decide.
+//! That rule holds for the planning, in steps 1 to 5. Steps 6 and 7 also write to the store.
 //!
 //! 1. `scope.rs` is the request: the changes that `chosen.rs` has selected, or a moment.
 //! 2. `dependents.rs` adds the objects that were removed as part of each deletion (see `deletion.rs`). `strays.rs`

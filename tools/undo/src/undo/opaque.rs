@@ -11,7 +11,8 @@ use super::owners::last_change;
 use crate::history::facts::{ObjectFacts, OwnerLink};
 use crate::{ApiClient, ClientError, UndoKind, UndoPlan, UndoScope};
 
-/// Opaque objects that may be owners. Their uids cannot be read, so an `ownerReference` finds them by kind and name.
+/// An index of opaque objects that may be owners, with a `T` for each. Their uids cannot be read, so an owner reference
+/// is matched by kind, namespace and name.
 pub(super) struct OpaqueOwners<T>(HashMap<String, Vec<(Bytes, T)>>);
 
 impl<T> OpaqueOwners<T> {
@@ -39,7 +40,7 @@ pub(super) fn is_owner(registry: &KubeRegistry, key: &[u8], dependent: &[u8], li
     })
 }
 
-/// Infers the uid of each restored opaque object from the `ownerReferences` of its readable dependents.
+/// Sets the `uid` of each action that writes an opaque object, if an owner reference in `links` names that object.
 pub(super) fn identify_owners(registry: &KubeRegistry, actions: &mut [KeyAction], links: &[(Bytes, OwnerLink)]) {
     let opaque = actions.iter().enumerate().filter(|(_, action)| action.facts.is_opaque && !action.deletes());
     let owners = OpaqueOwners::new(registry, opaque.map(|(nth, action)| (action.key.clone(), nth)));
@@ -51,8 +52,9 @@ pub(super) fn identify_owners(registry: &KubeRegistry, actions: &mut [KeyAction]
     }
 }
 
-/// Finds the opaque namespaces of restored objects that still exist and were updated after `scope.to`, not by an undo.
-/// That update may have set `deletionTimestamp`. Returns each namespace's key and the update's time in milliseconds.
+/// Finds the opaque namespaces that contain a restored object, still exist, and were last updated after `scope.to` by
+/// something other than an undo. That update may have set `deletionTimestamp`. Returns each namespace's key and the
+/// update's time in milliseconds.
 pub(super) async fn rewritten_namespaces(
     client: &ApiClient,
     scope: &UndoScope,
@@ -88,8 +90,8 @@ pub(super) fn may_be_terminating(scope: &UndoScope, plan: &UndoPlan, namespace: 
     plan.actions.iter().any(was_deleted_then) && plan.actions.iter().all(|action| action.key != namespace)
 }
 
-/// Finds the keys that are left out because another object seems to have replaced them, although an earlier undo
-/// created or last wrote that object. Returns none unless the undo goes back to a moment.
+/// Returns the keys in `plan.left_out` that only seem to have been replaced by another object: an earlier undo created
+/// or last wrote the living one. The set is empty unless `scope.kind` is `Moment`.
 pub(super) async fn restored(
     client: &ApiClient,
     scope: &UndoScope,

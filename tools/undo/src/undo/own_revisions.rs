@@ -15,9 +15,9 @@ use crate::client::READS_AT_ONCE;
 use crate::{ApiClient, ClientError, KeySelection, KubeRegistry};
 
 impl UndoPlan {
-    /// Appends the advice to restart kube-controller-manager to `failure`, if objects of one type may share a revision.
-    /// It is for an undo that failed before `repeat_shared` finished. Running the undo again would not repeat those
-    /// puts.
+    /// Returns the error message `failure`, with the advice to restart kube-controller-manager if written objects of
+    /// one type may share a revision. Call it if the undo failed before `repeat_shared` finished: running the undo
+    /// again would not repeat those puts.
     pub fn with_restart_advice(&self, selection: &KeySelection, failure: String) -> String {
         let registry = &selection.registry;
         let objects =
@@ -39,7 +39,8 @@ fn sharing_a_revision<'a>(registry: &KubeRegistry, actions: impl Iterator<Item =
     sharing.into_values().filter(|actions| actions.len() > 1).flatten().collect()
 }
 
-/// Repeats each put that shares its revision with another of its type. An object that was written since is left alone.
+/// Puts each object again, in a transaction of its own, if it shares its revision with another object of its type.
+/// Skips an object that was written since. `progress` gets the number of objects done, and their total.
 pub(super) async fn repeat_shared(
     client: &ApiClient,
     registry: &KubeRegistry,

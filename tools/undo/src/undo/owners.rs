@@ -17,8 +17,9 @@ use crate::{ApiClient, ClientError, KubeRegistry, UndoPlan, UndoScope, pb};
 /// Up to this many owners are looked up one by one. For more, the names of all objects are scanned.
 const LOOKUPS_MAX: usize = 32;
 
-/// Leaves out objects whose namespace, definition or owners are gone and are not restored. Orders the others after
-/// their owners, because the garbage collector deletes an object that arrives one transaction early.
+/// Leaves out objects whose namespace, CustomResourceDefinition or owners are gone and are not restored. Sorts the
+/// others after their owners, because the garbage collector deletes an object that is written before its owner. `gone`
+/// is the result of `gone_containers`, and `present` that of `living_owners`.
 pub(super) fn leave_orphans_out(
     scope: &UndoScope,
     plan: &mut UndoPlan,
@@ -101,7 +102,7 @@ pub(super) fn links_of(actions: &[KeyAction]) -> Vec<(Bytes, OwnerLink)> {
 /// every object after all its owners.
 fn take_mutual_owners(waiting: &mut Vec<KeyAction>) -> Vec<KeyAction> {
     let mut candidates: Vec<&KeyAction> = waiting.iter().filter(|action| !action.deletes()).collect();
-    // Drop the objects that own no candidate or that no candidate owns, until only the cycles are left.
+    // Drop each object that owns no candidate or has no owner among the candidates, until only the cycles are left.
     loop {
         let uids: HashSet<&str> = candidates.iter().map(|action| action.uid.as_str()).collect();
         let owners: HashSet<&str> = candidates.iter().flat_map(|action| action.facts.owner_uids()).collect();
@@ -120,12 +121,13 @@ fn take_mutual_owners(waiting: &mut Vec<KeyAction>) -> Vec<KeyAction> {
     mutual
 }
 
-/// Handles an object whose owners are gone, which the garbage collector would delete. A living object keeps its current
-/// owners. An object that the user names returns without owners. Any other is left out.
+/// Handles an action whose value names only missing owners, so that the garbage collector would delete the object. A
+/// reverted object keeps its current owner references. A deleted object that the user has named is restored without
+/// owner references. Any other is left out.
 fn settle_orphan(scope: &UndoScope, plan: &mut UndoPlan, mut orphan: KeyAction) {
     let is_revert = orphan.replaces_object() && orphan.revives.is_none();
-    // The plan holds the values of every revert that changes the owner references. This action has no held values, so
-    // it leaves the owners as they are and needs no edit.
+    // The plan keeps in memory the values of every revert that changes the owner references. This action's values are
+    // not in memory, so it does not change those references and needs no edit.
     if is_revert && orphan.values.is_none() {
         return plan.actions.push(orphan);
     }
@@ -190,7 +192,9 @@ pub(super) async fn last_change(client: &ApiClient, key: &Bytes, now: i64) -> Re
     Ok(Some(pb::Change { key: key.clone(), before, after: living, moment, ..Default::default() }))
 }
 
-/// The key of an owner of a built-in type, if the last version of that key has the link's uid.
+/// Returns the key of the owner that `link` names, if it is of a built-in type in the namespace of `dependent`, and the
+/// key's last version has the uid in `link`. That owner may be deleted. `None` means that the caller must search by
+/// name.
 async fn built_in_owner(
     client: &ApiClient,
     scope: &UndoScope,
@@ -206,9 +210,10 @@ async fn built_in_owner(
     Ok(last.is_some_and(|last| ObjectFacts::of(&last.value).uid == link.uid).then_some(key))
 }
 
-/// The uids of the living objects that the given `ownerReferences` name.
+/// Returns the uids of the owners in `links` that exist and are not terminating. Opaque owners are matched by name.
 ///
-/// An owner that the user may not read counts as living. If it is gone, the verification reports its dependent.
+/// If the user may not list the objects, all owners count as living. If one is gone, the verification reports its
+/// dependent.
 pub(super) async fn living_owners(
     client: &ApiClient,
     scope: &UndoScope,

@@ -88,7 +88,8 @@ impl UndoPlan {
         Ok(plan)
     }
 
-    /// Records the keys that `ChosenChanges` lists as left out or lost, unless another change of that key is chosen.
+    /// Adds the keys that `scope.changes` lists as left out or lost to the plan's `left_out` and `lost`. Skips a key
+    /// that also has a chosen change.
     fn add_unchosen(&mut self, scope: &UndoScope) {
         let ChosenChanges { keys, left_out, lost, .. } = &*scope.changes;
         let left_out = left_out.iter().map(|(key, why)| KeyFinding::LeftOut(key.clone(), why.clone()));
@@ -135,8 +136,8 @@ impl UndoPlan {
     }
 
     /// Checks each deleted object that the plan restores, in the version to be written, which may be older than
-    /// `scope.to`. Leaves out what Kubernetes maintains and deletions whose start is unknown. Warns of guessed starts,
-    /// and of Jobs and CronJobs that may run.
+    /// `scope.to`. Leaves an object out if Kubernetes maintains it and the user has not named it, or if it is unknown
+    /// which write began its deletion. Warns if that write was guessed, and of Jobs and CronJobs that may run.
     pub(super) fn review_revived(&mut self, scope: &UndoScope) {
         // A namespace or definition that was created again needs no write. But if the start of its deletion is unknown,
         // the plan lacks the objects that were deleted with it, so report `UnknownStart` instead.
@@ -248,7 +249,8 @@ impl UndoPlan {
         let folder = scope.selection.registry.folder(&key);
         let replaced = after.as_ref().map(|kv| &kv.value);
         let value_bytes = value.iter().chain(replaced).map(Bytes::len).sum();
-        // Hold these values even if the plan has no room, because `settle_orphan` may edit their owner references.
+        // Keep these values in memory even above the plan's limit, because `settle_orphan` may edit their owner
+        // references.
         let may_be_edited = scope.selection.names(&key) || (kind == ActionKind::Revert && old.owners != new.owners);
         let values = (self.make_room(value_bytes) || may_be_edited).then(|| {
             Box::new(ActionValues { value: value.as_deref().map(detached), replaced: replaced.map(|it| detached(it)) })
@@ -309,7 +311,7 @@ impl KeyAction {
         self.facts.is_secret || self.replaces_secret || is_secret(&self.key, None)
     }
 
-    /// The action's line in a plan.
+    /// Formats the action as one line of the plan's preview, such as `restore   KEY`.
     pub fn line(&self) -> String {
         let key = escaped_line(&self.key);
         let owners = match &self.late_owners {

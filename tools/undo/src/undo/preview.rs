@@ -26,7 +26,7 @@ pub fn legible(stored: &Bytes) -> Bytes {
     escaped_text(stored).into()
 }
 
-/// The numbers of keys in a plan. They print as `restores 299, overwrites 1, deletes 2`.
+/// The numbers of a plan's keys, by what happens to them. They print as `restores 299, overwrites 1, deletes 2`.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct PlanCounts {
     restores: usize,
@@ -68,8 +68,8 @@ impl UndoPlan {
         }
     }
 
-    /// Visits each action of a plan that is not yet written, those with `is_risky` first. Loads the values that the
-    /// action's `line` and `fields` need.
+    /// Calls `visit` for each action, those with `is_risky` first, to preview the plan before it is written. Loads the
+    /// values that the action's `line` and `fields` need.
     pub async fn each_step<E: From<ClientError>>(
         &self,
         client: &ApiClient,
@@ -91,13 +91,14 @@ impl KeyAction {
         self.overwrites() || self.returns_binding
     }
 
-    /// True if the preview must load the action's values. It either displays them, or tries the edit of the generation,
-    /// so that a failure comes before any write.
+    /// True if the preview must load the action's values: to display them, or to try adjusting `metadata.generation`,
+    /// so that an error in that step comes before any write.
     pub(super) fn shows_values(&self) -> bool {
         (self.guard != 0 && !self.deletes()) || self.returns_binding || generations::needs_edit(self)
     }
 
-    /// The suffix of a restored RBAC binding's line, such as ` (grants ClusterRole view to User ann)`.
+    /// Returns the suffix of a restored RBAC binding's line, such as ` (grants ClusterRole view to User ann)`. It is
+    /// empty for any other action.
     pub(super) fn grant(&self) -> String {
         if !self.returns_binding {
             return String::new();

@@ -14,11 +14,13 @@ use crate::history::facts::ObjectFacts;
 use crate::history::story::compared;
 use crate::{ApiClient, ChangeStory, ClientError, UndoPlan, pb};
 
-/// An encrypted APIService hides the label that marks it as created by the apiserver, so its key identifies it.
+/// The part of a key that identifies an APIService. If one is encrypted, the label that marks it as created by the
+/// apiserver cannot be read, so its key is used instead.
 const API_SERVICES: &str = "/apiregistration.k8s.io/apiservices/";
 
 impl UndoPlan {
-    /// Drops those of the next `count` actions whose objects Kubernetes has recreated. Returns true if it dropped any.
+    /// Drops those of the next `count` actions that restore an object which Kubernetes generates and has already
+    /// recreated. Adds their keys to `made_again`. Returns true if it dropped any.
     pub(super) async fn skip_made_again(&mut self, client: &ApiClient, count: usize) -> Result<bool, ClientError> {
         let known = self.made_again.len();
         for action in self.actions.iter().skip(self.written).take(count).filter(|action| action.guard == 0) {
@@ -35,8 +37,8 @@ impl UndoPlan {
         Ok(self.made_again.len() > known)
     }
 
-    /// Rebases the next `count` unwritten actions onto the current values of their keys. Stops at the first action that
-    /// cannot be rebased, and returns its key, escaped.
+    /// Rebases the next `count` unwritten actions onto the current values of their keys. Returns `None` on success.
+    /// Otherwise stops at the first action that cannot be rebased, and returns its key, escaped.
     pub(super) async fn rebase(&mut self, client: &ApiClient, count: usize) -> Result<Option<String>, ClientError> {
         for action in self.actions.iter_mut().skip(self.written).take(count) {
             let living = client.get(action.key.clone(), 0).await?.unwrap_or_default();

@@ -15,8 +15,8 @@ use crate::history::facts::{CLAIMS, ObjectFacts, items, text};
 use crate::history::selection::with_prefix;
 use crate::{ApiClient, KeyParts, KubeRegistry, UndoPlan, UndoScope, pb};
 
-/// For each namespaced type that a `spec` can refer to: its folder, and the names of the fields that refer to it. The
-/// value of such a field is the object's name, or a structure with a `name`.
+/// For each namespaced type that a `spec` can refer to: its folder (the resource's part of the etcd key), and the names
+/// of the fields that refer to it. The value of such a field is the object's name, or a structure with a `name`.
 const FIELDS: [(&str, &[&str]); 5] = [
     ("secrets", &["secretName", "secret", "secretRef", "secretKeyRef", "nodePublishSecretRef", "imagePullSecrets"]),
     ("configmaps", &["configMap", "configMapRef", "configMapKeyRef"]),
@@ -28,7 +28,7 @@ const FIELDS: [(&str, &[&str]); 5] = [
 const CLUSTER_FIELDS: [(&str, &str); 2] =
     [("priorityclasses", "priorityClassName"), ("runtimeclasses", "runtimeClassName")];
 const INGRESSES: &str = "ingress";
-/// The most replicas of a StatefulSet whose claims are checked.
+/// `named_by` lists the PersistentVolumeClaims of at most this many replicas of a StatefulSet.
 const REPLICAS_MAX: i64 = 10_000;
 
 /// Returns the keys of the objects that the workload or Ingress in `stored` refers to, such as the Secrets that it
@@ -61,7 +61,8 @@ pub(super) fn named_by(registry: &KubeRegistry, key: &[u8], stored: &[u8]) -> Ha
     named
 }
 
-/// Visits the fields at every depth. Each item of a list counts as a field with the list's name.
+/// Calls `visit` with the name and value of each field of `parent`, at every depth. Each item of a list counts as a
+/// field with the list's name.
 fn each_field(parent: &Value, visit: &mut impl FnMut(&str, &Value)) {
     for (field, value) in parent.as_object().into_iter().flatten() {
         for item in value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice) {
@@ -74,7 +75,7 @@ fn each_field(parent: &Value, visit: &mut impl FnMut(&str, &Value)) {
 /// The living workloads that refer to objects which a plan deletes.
 #[derive(Default)]
 pub(super) struct ObjectUsers {
-    /// The keys of those workloads, by the key of the object.
+    /// Maps the key of each object to be deleted to the keys of the workloads that refer to it.
     pub(super) workloads: HashMap<Bytes, Vec<Bytes>>,
     /// True if the user lacks the permission to read all workloads.
     is_unchecked: bool,

@@ -32,7 +32,8 @@ pub(super) const CREATED_ANEW: &str = "created it anew";
 
 /// For more keys than this, one scan of the selection's deletions is cheaper than reading each key.
 const SINGLE_READS_MAX: usize = 64;
-/// A text that is longer than this is assumed to have parts that are edited separately.
+/// `may_build_on` assumes that a string longer than this has separately edited parts, so that a later value may still
+/// contain an earlier edit.
 const WORD_BYTES_MAX: usize = 128;
 
 pub(super) async fn each(
@@ -50,8 +51,9 @@ pub(super) async fn each(
     Ok(())
 }
 
-/// The fast path for keys whose only chosen change is a deletion, as most are in a large undo. It reads one stream for
-/// the keys that are still missing, and one for those that exist again. Returns the keys that it has visited.
+/// Calls `visit` for keys whose only chosen change is a deletion, as most are in a large undo. This fast path reads one
+/// stream for the keys that are still missing, and one for those that exist again. Returns the keys that it has
+/// visited; the caller must walk the history of each other key.
 async fn each_deletion<'a>(
     client: &ApiClient,
     scope: &'a UndoScope,
@@ -116,7 +118,8 @@ pub(super) async fn reverse_key(
     let mut reversal = KeyReversal { state: living.clone(), is_implied: chosen.is_implied, ..KeyReversal::default() };
     let alone = scope.selection.of_key(key.clone());
     let mut left = revisions.len();
-    // Stays true if the chosen changes only scaled the object, and an autoscaler has scaled it since.
+    // Stays true if the chosen changes only set the replicas, and an autoscaler has set them since. There is then
+    // nothing to undo.
     let mut is_overtaken = true;
     let moment = loop {
         if revisions.binary_search(&change.moment.unwrap_or_default().revision).is_ok() {
@@ -185,9 +188,10 @@ pub(super) async fn find_earlier_lives(
 /// The state of the walk through one key's changes, from the newest to the oldest chosen one.
 #[derive(Default)]
 pub(super) struct KeyReversal {
-    /// The key without the changes that are reversed so far. A conflict is resolved as `--force` would.
+    /// The key's version without the changes reversed so far; `None` if the key would not exist. A conflict is resolved
+    /// as `--force` would.
     pub(super) state: Option<KeyValue>,
-    /// See `ChosenKey::is_implied`.
+    /// True if the user has not explicitly selected a change of this key; see `ChosenKey::is_implied`.
     pub(super) is_implied: bool,
     /// True if a user has made a later change that is not chosen.
     pub(super) has_other_changes: bool,
@@ -199,28 +203,31 @@ pub(super) struct KeyReversal {
     pub(super) scaler: Option<Scaler>,
     /// Descriptions of the conflicting later writes, such as `deleted it`.
     pub(super) conflicts: Vec<String>,
-    /// By path, the newest later change of each field; `None` unless a user is known to have made it.
+    /// Maps the path of each field that changed later to its newest change. The entry is `None` unless a user made that
+    /// change, and not through an undo.
     pub(super) later_fields: BTreeMap<String, Option<FieldChange>>,
-    /// A description of the newest later edit of the terminating object.
+    /// A description of the newest later edit made while the object was terminating, if any. Reversing the deletion
+    /// would drop that edit, so it becomes a conflict.
     pub(super) edit_in_deletion: Option<String>,
     /// Whether the newest later creation was an undo's; `None` without a later creation.
     pub(super) is_restored: Option<bool>,
     /// Two versions of the key: before the oldest chosen change reversed so far, and after the newest chosen change.
     pub(super) chosen_sides: Option<[Option<KeyValue>; 2]>,
-    /// Why `state` is not known.
+    /// The reason why `state` could not be computed, such as a corrupt version; `None` if `state` is valid.
     pub(super) loss: Option<LossReason>,
 }
 
 pub(super) struct Restored {
     /// The value that the undo wrote; `None` if it deleted the key.
     value: Option<Bytes>,
-    /// True for two undos of which the later may have reversed the earlier. Neither then hides a user's write.
+    /// True if this undo and an adjacent one may cancel out, because the later one wrote the value that the earlier one
+    /// had replaced. `is_undo_open` ignores both.
     may_cancel_out: bool,
 }
 
 impl KeyReversal {
-    /// Records a later change that is not chosen, to learn whether an undo has since reversed it. Must be called for
-    /// the changes in order, newest first.
+    /// Updates `restored`, `is_restored` and `has_lasting_write` for a later change that is not chosen. Must be called
+    /// for the changes in order, newest first.
     fn count_write(&mut self, change: &pb::Change, is_by_user: bool) {
         if change.after.as_ref().is_some_and(|created| created.version == 1) {
             self.is_restored.get_or_insert(change.is_by_undo);
@@ -249,7 +256,8 @@ impl KeyReversal {
         self.has_lasting_write || self.is_undo_open()
     }
 
-    /// Records the fields of a later change that is not chosen. An undo's write does not count as a user's choice.
+    /// Records in `later_fields` and `edit_in_deletion` what a later, unchosen change of an object has edited. An
+    /// undo's write does not count as a user's choice.
     fn pass(&mut self, story: ChangeStory, is_by_user: bool) {
         if story.value.as_ref().and_then(ReadableValue::object).is_none() || story.change.before.is_none() {
             return;
@@ -358,7 +366,8 @@ impl KeyReversal {
         }
 
         let folder = scope.selection.registry.folder(&key);
-        // Somebody has recreated the key without an undo, and it was deleted again.
+        // The user did not select this key, and since then it was recreated, not by an undo, and deleted again. So do
+        // not restore it, and report no conflict.
         let is_unwanted = self.is_implied && living.is_none() && self.is_restored == Some(false);
         let why = match before {
             Some(deleted) if is_replaced && after.is_none() => ObjectFacts::of(&deleted.value).replacement(folder),
@@ -423,7 +432,8 @@ fn is_replaced(before: Option<&KeyValue>, after: Option<&KeyValue>, living: Opti
     !own.is_empty() && own.iter().all(|own| !is_in_list(&own.path) && has_new_value(own))
 }
 
-/// True for a path with a list index. A later item may have that index without replacing the changed item.
+/// True if the field `path` has a list index. Such a field never counts as replaced: the later value at that index may
+/// belong to another item.
 fn is_in_list(path: &str) -> bool {
     path.split('[').skip(1).any(|rest| rest.split_once(']').is_some_and(|(index, _)| index.parse::<usize>().is_ok()))
 }
@@ -470,16 +480,16 @@ fn is_alive(version: &KeyValue) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeFate {
     InForce,
-    /// The key is as it was before them.
+    /// The changes are undone: reversing them would not alter the key's current value.
     Undone,
-    /// Later writes have replaced them completely.
+    /// Later writes have replaced the changes completely.
     Replaced,
-    /// They had changed nothing.
+    /// Taken together, the changes left the value as it was, apart from an object's bookkeeping fields.
     Idle,
 }
 
 impl ChangeFate {
-    /// The fate of one key's `changes`, which are given oldest first.
+    /// Determines whether one key's `changes`, given oldest first, still affect its current version `living`.
     pub fn of(changes: &[pb::Change], living: Option<KeyValue>) -> ChangeFate {
         let living = living.filter(is_alive);
         let mut reversal = KeyReversal { state: living.clone(), ..KeyReversal::default() };
@@ -505,14 +515,15 @@ impl ChangeFate {
     }
 }
 
-/// True if `later` is a newly created ServiceAccount `default` without additions, while `deleted` had a user's
-/// additions.
+/// True if `later` is a newly created, uncustomized ServiceAccount `default`, while a user had customized `deleted`.
+/// Kubernetes creates such an account by itself, so overwriting it is no conflict.
 fn is_blank_account(deleted: &KeyValue, later: &KeyValue) -> bool {
     let is_custom = |version: &KeyValue| ObjectFacts::of(&version.value).is_custom_account;
     later.version == 1 && is_custom(later) == Some(false) && is_custom(deleted) == Some(true)
 }
 
-/// True if a deleted object was recreated with all its fields.
+/// True if the recreated object `later` has every field of `deleted` with the same value, apart from the uid, the
+/// creation time and bookkeeping fields.
 fn is_made_alike(deleted: &KeyValue, later: &KeyValue) -> bool {
     let is_lost = |field: &FieldChange| {
         field.old.is_some()

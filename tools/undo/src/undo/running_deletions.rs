@@ -17,13 +17,15 @@ use crate::history::facts::{CLAIMS, ObjectFacts, VOLUMES, text};
 use crate::history::selection::with_prefix;
 use crate::{ApiClient, Dependents, KeySelection, SuggestedRetry, UndoKind, UndoPlan, UndoScope};
 
-/// The wait ends if no object is deleted for this long. Pods get 30 seconds to shut down.
+/// The undo stops waiting for a deletion if the number of remaining objects does not fall for this long. The limit
+/// exceeds the 30 seconds that pods get by default to shut down.
 const PATIENCE: Duration = Duration::from_secs(45);
-/// The shorter limit that applies if no pod is left, and a finalizer holds an object.
+/// Replaces `PATIENCE` if no pod is left, and a finalizer blocks the deletion of an object.
 const FINALIZER_PATIENCE: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Why an undo does not wait for the end of a deletion. The keys are escaped.
+/// Why an undo does not wait, or stops waiting, for the deletion of a namespace or CustomResourceDefinition. The keys
+/// are escaped for display.
 #[derive(Debug, thiserror::Error)]
 pub enum DeletionObstacle {
     #[error("it may delete the data of {0}")]
@@ -39,7 +41,8 @@ pub enum DeletionObstacle {
 }
 
 impl UndoPlan {
-    /// The actions that stop the deletion of a namespace or a definition.
+    /// Returns the actions that stop a running deletion: they restore a terminating namespace or
+    /// CustomResourceDefinition.
     pub fn stopping<'a>(&'a self, selection: &'a KeySelection) -> impl Iterator<Item = &'a KeyAction> {
         let stops =
             |action: &&KeyAction| action.revives.is_some() && action.guard != 0 && selection.is_container(&action.key);
@@ -90,9 +93,9 @@ impl UndoPlan {
     }
 }
 
-/// Finds a PersistentVolumeClaim whose volume the deletion of `container` may destroy: the reclaim policy is not
-/// `Retain`, or the claim is opaque. For a namespace, it checks the claims in that namespace. For a definition, it
-/// checks every claim in the cluster that has an owner or is opaque.
+/// Returns the key of a PersistentVolumeClaim whose volume the deletion of `container` may destroy, if there is one:
+/// the reclaim policy is not `Retain`, or the claim is opaque. For a namespace, it checks the claims in that namespace.
+/// For a CustomResourceDefinition, it checks every claim in the cluster that has an owner or is opaque.
 async fn endangered_claim(
     client: &ApiClient,
     selection: &KeySelection,
@@ -115,8 +118,8 @@ async fn endangered_claim(
     Ok(None)
 }
 
-/// Finds a custom resource, Service or Ingress that has a finalizer, or may have one. Its finalizer may delete a
-/// database, a snapshot or a public address.
+/// Returns the key of a custom resource, Service or Ingress left in `container` that has a finalizer or is opaque, if
+/// there is one. Its finalizer may delete a database, a snapshot or a public address.
 async fn finalized_resource(
     client: &ApiClient,
     selection: &KeySelection,

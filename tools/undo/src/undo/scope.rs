@@ -14,20 +14,21 @@ use crate::{ApiClient, ChosenChanges, ClientError, KeySelection, LeasedKeys, Rev
 pub struct UndoScope {
     pub selection: KeySelection,
     pub kind: UndoKind,
-    /// The chosen changes, which are all later than `to`. It is empty in an undo to a moment.
+    /// The changes to reverse, which are all later than `to`. Empty if `kind` is `Moment`.
     pub changes: Arc<ChosenChanges>,
-    /// The revision that the undo goes back to, and the revision at which the plan is made.
+    /// `to` is the revision that the undo goes back to, and `now` the revision at which the plan is made.
     pub to: i64,
     pub now: i64,
-    /// Also revert keys that exist, and have changed since.
+    /// If true, the undo also reverts keys that still exist and have changed since `to`.
     pub changed: bool,
     /// Also delete keys that did not exist at `to`.
     pub delete_new: bool,
     pub dependents: Dependents,
-    /// Also write what may harm a running cluster, or cannot be checked.
+    /// If true (`--force`), the undo also makes writes that may harm a running cluster, or whose safety cannot be
+    /// checked.
     pub force: bool,
     pub leased: LeasedKeys,
-    /// The keys that stay as they are.
+    /// The keys that the user has excluded from the undo.
     pub except: HashSet<Bytes>,
 }
 
@@ -93,7 +94,7 @@ impl UndoScope {
             _ => parts.first().expect("there is a part").of_all_objects(),
         };
         let changes = ChosenChanges::of_revisions(client, &selection, parts, revisions).await?;
-        // If only one key has changed, it counts as named by the user.
+        // If the changes touch only one key, select just that key, as if the user had named it.
         let selection = match Vec::from_iter(changes.keys().take(2)).as_slice() {
             [key] if !selection.names(key) => selection.of_key((*key).clone()),
             _ => selection,

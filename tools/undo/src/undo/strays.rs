@@ -19,8 +19,8 @@ use crate::history::helm_records::release_of;
 use crate::history::selection::with_prefix;
 use crate::{ApiClient, ChangeStory, ClientError, RevisionSet, SuggestedRetry, UndoPlan, UndoScope, one_key, pb};
 
-/// Reports the objects that a namespace's deletion removed below another prefix, such as that of OpenShift's second
-/// apiserver. A plan covers only one prefix.
+/// Adds to `plan.left_out` the objects that the deletion of `namespace` removed below another etcd prefix, such as that
+/// of OpenShift's second apiserver. A plan covers only one prefix, so it suggests separate commands for them.
 pub(super) async fn name_elsewhere(
     client: &ApiClient,
     scope: &UndoScope,
@@ -77,8 +77,8 @@ fn prefix_of(key: &[u8], value: &[u8], namespace: &str) -> Option<KubeRegistry> 
     if identity.namespace == namespace { KubeRegistry::of_object(key, &identity) } else { None }
 }
 
-/// Reports the opaque objects that were written during a chosen run of Helm. Their annotations, which would name their
-/// release, cannot be read.
+/// Adds to `plan.left_out` the opaque objects that were written during a Helm operation which is being undone, and
+/// suggests a command for each. They may belong to the release, but the annotations that would tell cannot be read.
 pub(super) async fn name_in_helm_runs(
     client: &ApiClient,
     scope: &UndoScope,
@@ -114,7 +114,8 @@ pub(super) async fn name_in_helm_runs(
             }
         }
 
-        // Only writes close to a chosen one count. Helm writes in bursts, and otherwise waits for hooks and pods.
+        // Count only writes within `PAUSE_MS` of a chosen change. Helm writes in bursts, and otherwise waits for hooks
+        // and pods.
         let mut doubtful = BTreeMap::<Bytes, Vec<i64>>::new();
         for (key, moment) in others {
             if own_times.iter().any(|time_ms| time_ms.abs_diff(moment.time_ms) <= PAUSE_MS) {

@@ -35,7 +35,8 @@ pub(super) struct Surroundings {
 }
 
 impl Surroundings {
-    /// Reads all facts. The actions must already have the versions that they will write.
+    /// Reads the facts about the objects related to the keys of `plan`. The actions must already have the versions that
+    /// they will write.
     pub(super) async fn read(client: &ApiClient, scope: &UndoScope, plan: &UndoPlan) -> Result<Self, ClientError> {
         let actions = plan.actions.as_slice();
         let checked = if scope.force { &[] } else { actions };
@@ -85,9 +86,9 @@ impl UndoPlan {
         late_rollouts::defer(scope, self, found.rollout_owners);
     }
 
-    /// If the chosen change of any object cannot be undone, withholds every deletion of an object and every overwrite
-    /// of a Helm release record. That object may need what was created with it, such as a ConfigMap, and Helm's records
-    /// must still describe it.
+    /// If an object's explicitly chosen change cannot be undone, leaves out every deletion of an object and every
+    /// overwrite of a Helm release record. That object may need what was created with it, such as a ConfigMap, and
+    /// Helm's records must still describe it.
     fn keep_what_may_be_needed(&mut self, scope: &UndoScope) {
         let registry = &scope.selection.registry;
         let withheld = self.left_out.iter().filter(|(_, why)| why.keeps_change()).map(|(key, _)| key);

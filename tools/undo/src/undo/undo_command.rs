@@ -17,7 +17,7 @@ use crate::{ChangeBatch, Deletions, KeySelection, RevisionSet};
 /// The undo command for a batch lists the keys one by one if there are at most this many.
 const NAMED_KEYS_MAX: usize = 5;
 
-/// The arguments of one `sternpost undo --deleted`.
+/// The arguments of a suggested `sternpost undo --deleted` command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SuggestedUndo {
     pub target: UndoTarget,
@@ -50,7 +50,7 @@ pub enum UndoTarget {
         namespace: Option<String>,
         name: String,
     },
-    /// A few keys, or objects as TYPE/NAME.
+    /// A few keys or objects. Each of `words` is a literal key or TYPE/NAME.
     Several {
         namespace: Option<String>,
         words: Vec<String>,
@@ -173,15 +173,15 @@ impl ChangeBatch {
         (keys.len() == self.key_count() && keys.len() <= NAMED_KEYS_MAX).then(|| Vec::from_iter(keys))
     }
 
-    /// Returns the folder that contains all keys of the batch, if they belong to no Kubernetes cluster and `selection`
-    /// includes that whole folder.
+    /// Returns the key prefix that all keys of the batch share. Returns `None` if they belong to a Kubernetes cluster,
+    /// if `selection` does not include that whole prefix, or if the prefix cannot be printed verbatim.
     pub fn own_folder(&self, selection: &KeySelection) -> Option<String> {
         plain(&self.place).filter(|folder| self.cluster.is_none() && selection.includes_prefix(folder))
     }
 
-    /// Builds the command that undoes this batch. Returns `None` if the batch is cut or lies in a hole of the history,
-    /// or if its target cannot be printed verbatim. Each flag in `flags` must be preceded by a space. `flags` must not
-    /// contain `--etcd-prefix`, which this function adds.
+    /// Builds the command that undoes this batch. Returns `None` if the batch's beginning may be missing, if it begins
+    /// in revisions that the replica has missed, or if its target cannot be printed verbatim. Each flag in `flags` must
+    /// be preceded by a space. `flags` must not contain `--etcd-prefix`, which this function adds.
     pub fn command(&self, selection: &KeySelection, flags: &str) -> Option<String> {
         let named = self.named_keys().and_then(|keys| UndoTarget::each_of(selection, self.cluster.as_ref(), &keys));
         let target = match named.or_else(|| self.own_folder(selection).map(UndoTarget::Prefix)) {
@@ -189,7 +189,7 @@ impl ChangeBatch {
             None if self.is_wider || self.cluster.as_ref().is_some_and(|it| selection.includes_prefix(it.prefix())) => {
                 UndoTarget::AllObjects
             }
-            // One range deletion may have hit plain keys and several clusters.
+            // One range deletion may have hit non-Kubernetes keys and several clusters, so select the keys by prefix.
             None if self.cluster.is_none() => UndoTarget::below(selection, &self.place)?,
             None => UndoTarget::several(selection)?,
         };
@@ -198,8 +198,8 @@ impl ChangeBatch {
     }
 
     /// Builds the command to suggest for a batch whose beginning was not read. If the batch has several changes and all
-    /// its entries share one revision, the command undoes that revision. Otherwise it is `sternpost history --since
-    /// 1h`.
+    /// its entries share one revision, the command undoes that revision. Otherwise it lists the last hour's history.
+    /// Returns `None` if `selection` has no printable target.
     pub fn command_of_cut(&self, selection: &KeySelection) -> Option<String> {
         let target = UndoTarget::several(selection)?;
         let flags = selection.cluster_flag(self.cluster.as_ref());
@@ -287,8 +287,10 @@ impl SuggestedRetry {
         Some(SuggestedRetry { command: "history", ..undo })
     }
 
-    /// Builds an undo command that takes back the writes to the action's key between the action's own write and the
-    /// revision `until`. The command treats a write after `until` as a conflict.
+    /// Builds an undo command for a key that was written again after the action, up to the revision `until`. If the
+    /// action reversed changes of a living object, the command reverses those changes again. Otherwise it reverses the
+    /// writes between the action's own and `until`. Uses `rewrite` if the value is opaque, or if `until` is not after
+    /// the action's write.
     pub(super) fn reverse(selection: &KeySelection, action: &KeyAction, until: i64) -> Option<SuggestedRetry> {
         if action.facts.is_opaque || until <= action.written_at {
             return SuggestedRetry::rewrite(selection, action, until);

@@ -28,7 +28,9 @@ impl ObjectUpdate {
         Some(ObjectUpdate::of(living, edited(old, ObjectEdit { generation, living: Some(living) })?))
     }
 
-    /// Updates `living` to `value`. If either cannot be decoded exactly, `value` stays as it is, and is not validated.
+    /// Builds the update that replaces `living` with `value`: sets the generation, adjusts a Service's node ports and
+    /// cluster IPs, and validates the result. If either cannot be decoded exactly, `value` is neither changed nor
+    /// validated.
     pub(super) fn of(living: &[u8], value: Vec<u8>) -> ObjectUpdate {
         let Some((old, mut new)) = exact_tree(living).zip(exact_tree(&value)) else {
             return ObjectUpdate { value: value.into(), refusal: None };

@@ -105,7 +105,8 @@ fn one_way_change(old: &Value, new: &Value) -> Option<ApiRefusal> {
     }
 }
 
-/// True if a pod only gets other images, more tolerations, fewer scheduling gates or an earlier deadline.
+/// True if an apiserver allows a pod's `spec` to change from `old` to `new`: the only differences are other images,
+/// more tolerations, fewer scheduling gates or an earlier deadline.
 fn is_pod_update(old: &Value, new: &Value) -> bool {
     let includes = |all, some, path| items(some, path).iter().all(|item| items(all, path).contains(item));
     let deadline = |pod: &Value| pod.pointer("/spec/activeDeadlineSeconds").and_then(Value::as_i64).unwrap_or(i64::MAX);
@@ -127,7 +128,7 @@ fn is_pod_update(old: &Value, new: &Value) -> bool {
         && rest(old) == rest(new)
 }
 
-/// Finds fields of one object that contradict each other.
+/// Returns a message that describes fields of `object` which contradict each other; `None` if it finds none.
 fn contradiction(object: &Value) -> Option<&'static str> {
     let number = |path| object.pointer(path).and_then(Value::as_i64);
     match text(object, "/kind") {
@@ -189,7 +190,7 @@ fn contradiction_in_workload(spec: &Value) -> Option<&'static str> {
     None
 }
 
-/// Parses a Kubernetes quantity, such as `500m` or `2Gi`.
+/// Parses a Kubernetes quantity, such as `500m` or `2Gi`. Returns `None` if it cannot parse `text`.
 pub(super) fn quantity(text: &str) -> Option<f64> {
     let digits = text.trim_end_matches(char::is_alphabetic);
     let unit = text.strip_prefix(digits)?;

@@ -18,7 +18,8 @@ use crate::client::{READS_AT_ONCE, detached};
 use crate::history::helm_records::is_unfinished;
 use crate::{ApiClient, ClientError, KubeRegistry, RevisionSet, UndoScope, one_key, pb};
 
-/// The most bytes of values that a plan holds, and the most that it rereads at a time.
+/// A plan stops keeping values in memory once they reach `HELD_BYTES_MAX`. `each_chosen` rereads the others in portions
+/// of about `WINDOW_BYTES_MAX`.
 const HELD_BYTES_MAX: usize = 8 << 20;
 const WINDOW_BYTES_MAX: usize = 2 << 20;
 /// The memory overhead of one action's `ActionValues`, in addition to the bytes of the two values.
@@ -26,7 +27,7 @@ const OVERHEAD_BYTES: usize = 256;
 
 #[derive(Clone, Debug)]
 pub(super) struct ActionValues {
-    /// `None` deletes the key.
+    /// The value to write; `None` deletes the key.
     pub(super) value: Option<Bytes>,
     pub(super) replaced: Option<Bytes>,
 }
@@ -34,24 +35,25 @@ pub(super) struct ActionValues {
 /// The purpose for which values are read.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum ValueUse {
-    /// To show the plan. Only the actions that show a value get it, and without the undo's `managedFields` entry.
+    /// To show the plan. Values are read only for actions with `shows_values`, and do not get the undo's
+    /// `managedFields` entry.
     Preview,
     Write,
 }
 
-/// The facts about one value that the rules need.
+/// What the safety rules need to know about one value, so that the plan need not keep the value in memory.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ValueFacts {
     pub(super) encryption: Option<EncryptionKey>,
     pub(super) addresses: Vec<UniqueAddress>,
     /// For a workload, the keys of the objects that it refers to.
     pub(super) named: Vec<Bytes>,
-    /// True for a Helm release record that was written in the middle of a run.
+    /// True for a Helm release record that was written while Helm's operation was still in progress.
     pub(super) is_unfinished: bool,
 }
 
 impl ValueFacts {
-    /// The facts of a value; `None` for most values, which have none.
+    /// Extracts the facts of `value`. Returns `None` if all have their defaults, as for most values.
     pub(super) fn of(registry: &KubeRegistry, key: &[u8], value: &[u8]) -> Option<Box<ValueFacts>> {
         let facts = ValueFacts {
             encryption: EncryptionKey::of(value),
@@ -152,7 +154,7 @@ impl UndoPlan {
     }
 }
 
-/// Reads and finishes the values of the actions that lack them.
+/// Reads the values that `actions` do not have in memory and that `purpose` needs, and applies `finish_value` to them.
 pub(super) async fn load(
     client: &ApiClient,
     scope: &UndoScope,
@@ -176,7 +178,8 @@ pub(super) async fn load(
     actions.into_iter().try_for_each(|action| action.finish_value(registry, purpose))
 }
 
-/// True if the value may be the result of a merge, and so cannot be read at any revision.
+/// True if the value to write may be the result of a three-way merge. It must then be recomputed, because no revision
+/// may have it.
 fn is_merged(action: &KeyAction) -> bool {
     let is_lone_deletion = |set: &RevisionSet| action.revives.is_some() && set.count() == 1;
     action.facts.is_object && action.reverses.as_ref().is_some_and(|set| !is_lone_deletion(set))
@@ -214,8 +217,9 @@ async fn load_run(client: &ApiClient, scope: &UndoScope, run: &mut [&mut KeyActi
     Ok(())
 }
 
-/// Reads sorted keys with one range request, and ignores errors. The range may be forbidden, corrupt or no longer kept.
-/// The caller then reads each missing key by itself, and gets that key's own error.
+/// Reads the version of each of the sorted `keys` at `revision`, with one range request. A key gets `None` if it is
+/// missing or could not be read: the range may be forbidden, corrupt or no longer kept. The caller then reads that key
+/// by itself, and gets its own error.
 async fn versions_at(client: &ApiClient, keys: &[Bytes], revision: i64) -> Vec<Option<KeyValue>> {
     let mut versions = vec![None; keys.len()];
     let Some((first, last)) = keys.first().zip(keys.last()) else { return versions };
@@ -235,7 +239,8 @@ async fn versions_at(client: &ApiClient, keys: &[Bytes], revision: i64) -> Vec<O
 }
 
 impl KeyAction {
-    /// Sets the action's values. As in `VersionPair`, `change` has the wanted version and the living one.
+    /// Sets the action's values from `change`, whose `before` is the version to restore and whose `after` is the living
+    /// one. Fails if a version that the plan used is no longer kept.
     fn take_versions(&mut self, change: pb::Change) -> Result<(), ClientError> {
         let value = match (&change.before, self.updated_generation) {
             _ if self.deletes() => None,

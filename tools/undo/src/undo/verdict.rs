@@ -16,14 +16,15 @@ use crate::{UndoKind, UndoScope, pb};
 #[derive(Debug, PartialEq)]
 pub(super) enum KeyVerdict {
     Same,
-    /// Only the bookkeeping of controllers differs.
+    /// The versions differ only in fields that controllers maintain, so nothing is written.
     SameInSubstance,
     LeftOut(LeftOutReason),
     /// Write this value; `None` deletes the key.
     Write(Option<Bytes>),
 }
 
-/// The two versions of a key. The wanted version is the change's `before`, and the living one is its `after`.
+/// The two versions of a key. The change's `before` is the version to go back to, and `old` has its facts. The change's
+/// `after` is the living version, and `new` has its facts.
 pub(super) struct VersionPair<'a> {
     scope: &'a UndoScope,
     change: &'a pb::Change,
@@ -47,8 +48,8 @@ impl<'a> VersionPair<'a> {
         VersionPair { scope, change, folder, old, new, kind }
     }
 
-    /// Returns the reason why the key should be left to Kubernetes, if any. `verdict` ignores that reason if the user
-    /// has named the key or chosen its change.
+    /// Returns the reason why the key should be left to Kubernetes, if any. `verdict` applies that reason only in an
+    /// undo to a moment, and only if the user has not named the key.
     pub(super) fn objection(&self) -> Option<LeftOutReason> {
         self.old.why_left_out(self.folder, self.kind).or_else(|| self.new.why_left_out(self.folder, self.kind))
     }
@@ -77,7 +78,8 @@ impl<'a> VersionPair<'a> {
 
         let force = self.scope.force;
         let is_change = self.scope.kind == UndoKind::Changes;
-        // The type and dependents of an object below another cluster's prefix are unknown, so it may contain data.
+        // The type and dependents of an object below another cluster's prefix are unknown. It may contain data, so
+        // deleting it needs `force`.
         let is_foreign = is_change && self.folder.is_empty() && self.new.is_of_apiserver();
         match (before, after) {
             (None, _) if (PROTECTED.contains(&self.folder) || is_foreign) && !force => {
@@ -98,8 +100,8 @@ impl<'a> VersionPair<'a> {
 
     fn reverted(&self, old: &KeyValue, living: &KeyValue) -> Result<KeyVerdict, LeftOutReason> {
         let force = self.scope.force;
-        // In an opaque namespace, a write that set `deletionTimestamp` looks like any other edit. Reverting that write
-        // would not stop the deletion, so leave the namespace out.
+        // If a Namespace object is opaque, a write that set `deletionTimestamp` looks like any other edit. Reverting
+        // that write would not stop the deletion, so leave the namespace out.
         if self.folder == NAMESPACES && self.new.is_opaque && self.scope.kind == UndoKind::Changes && !force {
             return Err(LeftOutReason::MayBeTerminating);
         }
@@ -134,7 +136,8 @@ pub(super) fn lease_of(version: Option<&KeyValue>) -> i64 {
     version.map_or(0, |version| version.lease)
 }
 
-/// The fields that a write changes; `None` if it would only raise an object's generation.
+/// Returns the fields that differ between the living value `now` and the value to write, `written`. Returns `None` if
+/// none differs, apart from an object's `metadata.generation`.
 pub(super) fn changed_fields(now: &[u8], written: &[u8], facts: &ObjectFacts) -> Option<Vec<FieldChange>> {
     let fields = compared(now, written).fields;
     fields.iter().any(|field| !facts.is_object || field.path != "metadata.generation").then_some(fields)

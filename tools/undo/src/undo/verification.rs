@@ -23,11 +23,11 @@ use crate::history::facts::{ObjectFacts, has_status, items, text};
 use crate::{ApiClient, ClientError, KeySelection, KubeRegistry, SuggestedRetry, UndoPlan, pb};
 
 const WATCH_TIME: Duration = Duration::from_secs(5);
-/// The longer watch that applies if an object is opaque. Such an object may be terminating, and the namespace
-/// controller waits 5 seconds before it acts.
+/// Replaces `WATCH_TIME` if a written object is opaque. Such an object may be terminating, and the namespace controller
+/// waits 5 seconds before it acts.
 const OPAQUE_WATCH_TIME: Duration = Duration::from_secs(10);
-/// Each new relapse keeps the watch going for at least `QUIET_TIME` more, because the controller that caused it may
-/// still be working through its queue. The extensions stop after `WATCH_TIME_MAX`.
+/// Each newly found `Relapse` extends the polling to at least `QUIET_TIME` from then, because the controller that
+/// caused it may still be working through its queue. The extensions stop after `WATCH_TIME_MAX`.
 const QUIET_TIME: Duration = Duration::from_secs(3);
 const WATCH_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -43,12 +43,12 @@ enum RelapseKind {
     Rewritten,
 }
 
-/// A key whose undo did not last. It prints as one line.
+/// A key that was deleted, recreated or changed again after the undo wrote it. It prints as one line.
 #[derive(Debug)]
 pub struct Relapse {
     key: Bytes,
     kind: RelapseKind,
-    /// The store's revision at the end of the watch. The suggested retry does not undo writes after this revision.
+    /// The store's revision when the polling ended. The suggested retry does not undo writes after this revision.
     until: i64,
 }
 
@@ -112,11 +112,11 @@ impl fmt::Display for Relapse {
     }
 }
 
-/// The check that watches the objects which one undo has written.
+/// Polls the objects that one undo has written, to find those that are deleted or changed again.
 pub struct UndoCheck<'a> {
     plan: &'a UndoPlan,
     registry: &'a KubeRegistry,
-    /// In key order.
+    /// The Kubernetes objects that the undo wrote or deleted, in key order.
     objects: Vec<WatchedObject<'a>>,
 }
 
@@ -147,14 +147,14 @@ impl<'a> UndoCheck<'a> {
         self.objects.len()
     }
 
-    /// The time that the watch takes if it finds nothing.
+    /// Returns how long `watch` polls if no object is deleted or changed again.
     pub fn time(&self) -> Duration {
         if self.objects.iter().any(|object| object.action.facts.is_opaque) { OPAQUE_WATCH_TIME } else { WATCH_TIME }
     }
 
     /// Writes the objects that share a revision once more, each in a revision of its own, so that no controller misses
-    /// one. Otherwise a watch without relapses would prove nothing. `progress` gets the number of rewritten objects,
-    /// and their total.
+    /// one. Otherwise `watch` might find nothing only because a controller never saw an object. `progress` gets the
+    /// number of rewritten objects, and their total.
     pub async fn rewrite(&self, client: &ApiClient, progress: impl FnMut(usize, usize)) -> Result<(), ClientError> {
         let actions: Vec<&KeyAction> = self.objects.iter().map(|object| object.action).collect();
         own_revisions::repeat_shared(client, self.registry, &actions, progress).await
@@ -185,7 +185,8 @@ impl<'a> UndoCheck<'a> {
         Ok(self.objects.iter().filter_map(relapse).collect())
     }
 
-    /// Lists the keys of each folder, and reads only the values that have changed.
+    /// Updates each object's `relapse`. Lists the keys folder by folder, and reads a value only if its `mod_revision`
+    /// has changed.
     async fn poll(&mut self, client: &ApiClient) -> Result<(), ClientError> {
         let registry = self.registry;
         // List each folder separately: one range over several could include a namespace that the user may not read.

@@ -12,7 +12,8 @@ use super::key_action::{KeyAction, UndoPlan, UndoStage};
 use super::values::ValueUse;
 use crate::{ApiClient, ClientError};
 
-/// The limits of one transaction, unless the server has lower ones. A larger value has a transaction of its own.
+/// The most keys and bytes in one transaction. The undo uses fewer keys if the server refuses a transaction for its
+/// size. A value above `TXN_BYTES` gets a transaction of its own.
 const TXN_KEYS: usize = 100;
 const TXN_BYTES: usize = 1 << 20;
 /// The encoded size of one compare and one put in a transaction, not counting the key and the value.
@@ -29,7 +30,10 @@ const ATTEMPTS_MAX: usize = 20;
 pub(super) const HEAD_START: Duration = Duration::from_secs(2);
 
 impl UndoPlan {
-    /// Writes the actions in order, and stops if a transaction fails. Returns the revision of the last write.
+    /// Writes the actions in order, in transactions that compare each key's `mod_revision`. If a compare fails, it
+    /// rebases the actions and retries. It stops with an error if an RPC fails, an action cannot be rebased, or the
+    /// retries run out; earlier transactions stay written. A value that is too large is also an error. Returns the
+    /// revision of the last write, or 0 if nothing was written.
     pub async fn write(&mut self, client: &ApiClient) -> Result<i64, ClientError> {
         self.write_with_progress(client, |_| {}).await
     }
@@ -41,7 +45,8 @@ impl UndoPlan {
         client: &ApiClient,
         progress: impl FnMut(usize),
     ) -> Result<i64, ClientError> {
-        // Add the delayed owner references even if a transaction failed, since earlier ones have written objects.
+        // Add the delayed owner references even if `write_actions` returns an error, since it may have written some
+        // objects.
         let actions = self.write_actions(client, progress).await;
         let owners = self.add_owners(client).await;
         Ok(actions?.max(owners?))
@@ -136,8 +141,8 @@ impl UndoPlan {
         pauses.into_iter().filter(|(_, is_needed)| *is_needed).map(|(at, _)| at).collect()
     }
 
-    /// Adds the next action's key to `too_large`, and drops the action. If later actions may depend on that action,
-    /// keeps it and returns false, so that the undo stops.
+    /// Adds the next action's key to `too_large`. Returns true if it dropped that action, so that the undo can go on.
+    /// Returns false and keeps the action if later ones may depend on it; the undo must then stop.
     fn skip_too_large(&mut self) -> bool {
         let Some([action, later @ ..]) = self.actions.get(self.written..) else { return false };
         self.too_large.push(action.key.clone());
@@ -178,7 +183,7 @@ fn first_txn(actions: &[KeyAction], keys_max: usize) -> &[KeyAction] {
 
 impl KeyAction {
     fn bytes(&self) -> usize {
-        // For values that are not held, count both the written and the replaced value, because both are loaded.
+        // For values that are not in memory, count both the written and the replaced value, because both are loaded.
         let value_bytes = if self.values.is_some() { self.value().map_or(0, Bytes::len) } else { self.value_bytes };
         ACTION_BYTES + 2 * self.key.len() + value_bytes
     }
