@@ -44,7 +44,7 @@ impl Deref for RaftAdapter {
     }
 }
 
-/// The calls that are passed on to raft-rs.
+/// The methods that forward a call to raft-rs without changing its behaviour.
 impl RaftAdapter {
     /// Starts raft from the stored log. A sole voter campaigns at once.
     pub(super) fn new(settings: NodeSettings, store: &RaftStore) -> raft::Result<RaftAdapter> {
@@ -79,7 +79,8 @@ impl RaftAdapter {
         drop(self.0.step(message));
     }
 
-    /// Proposes a frame. It builds the message itself, because `RawNode::propose` would copy the frame.
+    /// Proposes `frame`, a batch of commands, as one log entry. Builds the message itself, because `RawNode::propose`
+    /// would copy the frame.
     pub(super) fn propose(&mut self, proposer: u64, frame: Bytes) -> raft::Result<()> {
         let entries = vec![Entry { data: frame, ..Entry::default() }].into();
         self.0.step(Message { msg_type: MessageType::MsgPropose, from: proposer, entries, ..Message::default() })
@@ -101,7 +102,7 @@ impl RaftAdapter {
         self.0.apply_conf_change(change).map(drop)
     }
 
-    /// Makes a leader probe the member again.
+    /// Tells raft that a message or snapshot did not reach member `id`. A leader then probes that member's log again.
     pub(crate) fn report_unreachable(&mut self, id: u64) {
         self.0.report_snapshot(id, SnapshotStatus::Failure);
         self.0.report_unreachable(id);
@@ -135,7 +136,7 @@ impl RaftAdapter {
     }
 }
 
-/// The edits, in the order of the table at the top of this file.
+/// The methods that change the behaviour of raft-rs, in the order of the table at the top of this file.
 impl RaftAdapter {
     /// Makes a learner forget a leader that it has not heard from for an election timeout.
     pub(super) fn forget_silent_leader(&mut self) {
@@ -160,7 +161,8 @@ impl RaftAdapter {
         }
     }
 
-    /// Sends an empty append, which a follower confirms only if it has the entry at `index`.
+    /// Sends follower `to` an empty append, to find out whether it has received the entries up to `index`. The follower
+    /// rejects the append if it has not.
     pub(super) fn ask_for_arrival(&mut self, to: u64, index: u64) {
         let log = &self.raft.raft_log;
         let Ok(log_term) = log.term(index) else { return };
@@ -179,7 +181,7 @@ impl RaftAdapter {
         }
     }
 
-    /// Sends a follower its next entries, if its window has room.
+    /// Sends follower `to` its next entries, unless too many appends to it are in flight.
     pub(super) fn send_append(&mut self, to: u64) {
         self.0.raft.send_append(to);
     }
@@ -194,7 +196,7 @@ impl RaftAdapter {
         }
     }
 
-    /// Sends heartbeats whose answers repeat `context`.
+    /// On a leader, sends every follower a heartbeat with `context`, which the heartbeat responses echo.
     pub(super) fn ping_with(&mut self, context: &Bytes) {
         let before = self.raft.msgs.len();
         self.0.ping();

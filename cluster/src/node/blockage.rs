@@ -1,7 +1,8 @@
 //! Notices that writes do not commit although there is a leader.
 //!
 //! Heartbeats and reads are small, have their own connection, and need no disk. So they can pass where entries and
-//! proposals do not. Each member therefore checks that its commit index advances, and that its proposals come back.
+//! proposals do not. Each member therefore checks that its commit index advances, and that its proposals *come back*
+//! from the leader as log entries.
 
 use std::collections::VecDeque;
 
@@ -67,8 +68,8 @@ impl RaftNode {
         self.write_waits.commit_ticks >= elections * self.settings.election_ticks
     }
 
-    /// True if this member's proposals have not come back for too long. The committer repeats a proposal until it comes
-    /// back, so only the time up to the last repetition counts.
+    /// True if this follower has waited longer than `return_ticks_max` for the leader to send one of its proposals back
+    /// as a log entry. The committer repeats a proposal until then, so only the time up to the last repetition counts.
     pub(super) fn has_lost_proposals(&self) -> bool {
         let waits = &self.write_waits;
         waits.waiting_since.is_some_and(|since| waits.last_proposed_at - since >= self.return_ticks_max())
@@ -94,7 +95,8 @@ impl RaftNode {
         waits.waiting_since.get_or_insert(self.ticks);
     }
 
-    /// Looks for this member's proposals among the leader's entries.
+    /// Marks this member's proposals that appear in `entries`, which the leader has sent, as returned. A new match
+    /// stops the timer for lost proposals.
     pub(super) fn record_returns(&mut self, entries: &[Entry]) {
         let waits = &mut self.write_waits;
         for own in waits.proposed.iter_mut().filter(|own| !own.is_back) {
@@ -128,7 +130,8 @@ impl RaftNode {
         }
     }
 
-    /// The ticks that a proposal may take to come back. It travels to the leader, and from there to every follower.
+    /// Returns how many ticks may pass until the leader sends a proposal back as a log entry. This includes the time to
+    /// transmit it to the leader, and from there to every follower.
     fn return_ticks_max(&self) -> usize {
         let awaited = self.write_waits.proposed.iter().filter(|own| !own.is_back);
         let bytes = awaited.map(|own| own.bytes.len()).max().unwrap_or(0);

@@ -42,7 +42,8 @@ impl RaftNode {
         others.filter(|id| self.next_old_entry(*id).is_some()).collect()
     }
 
-    /// The index that this leader sends to a follower next, if that entry is only on the disk.
+    /// Returns the index of the next entry to send to follower `id`, if that entry is only on the disk. Returns `None`
+    /// otherwise, and always on a member that does not lead.
     pub(super) fn next_old_entry(&self, id: MemberId) -> Option<u64> {
         let next = self.raw.raft.prs().get(id.0).filter(|_| self.leads())?.next_idx;
         self.store.is_only_on_disk(next).then_some(next)

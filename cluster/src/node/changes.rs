@@ -13,14 +13,15 @@ use super::{ChangeOutcome, RaftNode};
 use crate::encoding::encode;
 use crate::table::{ChangeRefusal, MemberChange, MemberTable};
 
-/// The election timeouts after which a roll call fails.
+/// A membership change is refused if the needed voters have not answered and caught up within this many election
+/// timeouts.
 const ROLL_CALL_ELECTIONS: usize = 2;
 
 /// A requested membership change. It is proposed as one log entry with the whole new table of members.
 pub(crate) struct AskedChange {
     pub(crate) id: MemberId,
     pub(crate) change: MemberChange,
-    /// For a removal: a learner that gets the peer URLs of the removed member.
+    /// For a removal: the learner that replaces the removed member and takes over its peer URLs, if any.
     pub(crate) successor: Option<MemberId>,
 }
 
@@ -31,9 +32,9 @@ pub(super) struct RollCall {
     /// The context of the roll call's heartbeats, which the responses echo. It is shorter than any ReadIndex context,
     /// so raft cannot mistake it for one.
     name: Bytes,
-    /// The tick at which the silent members count as down.
+    /// The tick at which the change is refused if a needed member has not answered or caught up.
     deadline: usize,
-    /// The commit index when the roll call began.
+    /// The commit index when the change was requested. A follower counts only once it has acknowledged this index.
     commit: u64,
     present: BTreeSet<MemberId>,
 }
@@ -58,7 +59,8 @@ impl RaftNode {
         self.call_the_roll();
     }
 
-    /// Ends the pending roll call if its outcome is known or its deadline has passed. Otherwise sends its heartbeats.
+    /// Proposes or refuses the pending membership change if enough members have answered, or if its deadline has passed
+    /// or it cannot be made now. Otherwise sends another round of heartbeats for it.
     pub(super) fn call_the_roll(&mut self) {
         self.conclude_roll_call();
         let Some(call) = &self.roll_call else { return };
@@ -88,7 +90,8 @@ impl RaftNode {
 
     fn propose_table(&mut self, next: &MemberTable, reply: oneshot::Sender<ChangeOutcome>) {
         if next.removed.contains(&self.settings.id) {
-            // The leader hands over first. If it removed itself, it could stop before the others learn of the commit.
+            // A leader does not remove itself: it transfers the leadership, and refuses the change for now. Otherwise
+            // it could stop before the others learn of the commit.
             self.hand_over(None);
             return drop(reply.send(Err(ChangeRefusal::NotNow)));
         }

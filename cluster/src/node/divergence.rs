@@ -30,7 +30,8 @@ impl Departure {
 }
 
 impl RaftNode {
-    /// Checks that a message from the leader of this or a later term agrees with the committed entries here.
+    /// Returns an error that stops this member if `message`, from the leader of this or a later term, contradicts this
+    /// member's committed entries, or shows that this member has lost acknowledged entries.
     pub(super) fn check_leader(&self, message: &Message, notes: MessageNotes) -> Result<(), Departure> {
         let log = &self.raw.raft.raft_log;
         if let MessageNotes::Heartbeat { committed_term, .. } = notes {
@@ -42,7 +43,8 @@ impl RaftNode {
         }
 
         let contradiction = match message.msg_type {
-            // A leader answers a read with the index of an entry of its own term.
+            // The index in a ReadIndex response is always that of an entry of the leader's own term, so it can be
+            // checked against this log.
             MessageType::MsgReadIndexResp => Some(message.index).filter(|index| self.contradicts(*index, message.term)),
             MessageType::MsgAppend | MessageType::MsgSnapshot => {
                 let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
@@ -83,7 +85,8 @@ impl RaftNode {
         }
     }
 
-    /// True for a candidate that raft would vote for, although it lacks entries that are committed here.
+    /// True if raft would vote for the sender of `request`, although that candidate's log contradicts entries that are
+    /// committed here. The request must then be ignored.
     pub(super) fn is_odd_candidate(&self, request: &Message) -> bool {
         let has_other_commit = request.commit_term > 0 && self.contradicts(request.commit, request.commit_term);
         self.raw.raft.raft_log.is_up_to_date(request.index, request.log_term)
@@ -103,8 +106,9 @@ impl RaftNode {
         }
     }
 
-    /// Marks the database file as wrong, and returns `Departure::Behind`, which makes the member fetch a snapshot.
-    /// Returns `Departure::Failed` if there is no other voter, or if the mark cannot be written.
+    /// Begins a resync: records that the database file must be replaced, and returns `Departure::Behind`, which makes
+    /// the member fetch a snapshot. Returns `Departure::Failed` if there is no other voter, or if the record cannot be
+    /// written.
     pub(super) fn start_over(&self, reason: &str) -> Departure {
         if self.view.table.voters().all(|id| id == self.settings.id) {
             return Departure::Failed(format!("{reason}; no other voter has the state, so restore a snapshot"));
@@ -125,7 +129,8 @@ impl RaftNode {
         let trimmed = log.first_index() - 1;
         match index {
             _ if index > log.committed => false,
-            // Terms never decrease along a log.
+            // The entry at `index` is trimmed here. Terms never decrease along a log, so its term cannot exceed the
+            // term at the trim point.
             _ if index < trimmed => log.term(trimmed).is_ok_and(|later| later < term),
             _ => !log.match_term(index, term),
         }

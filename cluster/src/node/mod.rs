@@ -60,7 +60,7 @@ use crate::reads::PendingReads;
 use crate::store::RaftStore;
 use crate::table::{ChangeRefusal, LOG_VERSION, MemberTable};
 
-/// The ticks per heartbeat. Finer ticks make it rarer that two members campaign at the same moment.
+/// The ticks per heartbeat interval. Finer ticks make it rarer that two members campaign at the same moment.
 pub const TICKS_PER_HEARTBEAT: u32 = 4;
 
 /// The settings of one member.
@@ -117,7 +117,7 @@ pub(crate) type ChangeOutcome = Result<MemberTable, ChangeRefusal>;
 /// Everything that a node reacts to.
 pub(crate) enum NodeInput {
     Tick,
-    /// Only wakes the thread.
+    /// Wakes the Raft thread, and has no other effect.
     Wake,
     Message(MemberId, PeerMessage),
     Propose(Bytes),
@@ -132,15 +132,16 @@ pub(crate) enum NodeInput {
     EntriesRead,
     /// The log's writer has finished a write.
     Written,
-    /// The connection to the leader has broken, perhaps with a proposal on it.
+    /// The connection to the leader has broken. The last proposal may be lost, so its repeat must not be dropped as a
+    /// duplicate.
     LinkBroken,
     /// Frees the flushed part of the log, even if a lagging member needs it.
     ShedLog,
 }
 
-/// Everything that a node does to the outside, apart from writing its log.
+/// The node's side effects: sending messages, reporting changes, and starting disk work on other threads.
 pub(crate) trait Surroundings {
-    /// Sends messages to a member. Returns false if one was dropped.
+    /// Sends `messages` to the member `to`. Returns false if at least one of them was dropped.
     fn send(&mut self, to: MemberId, messages: Vec<PeerMessage>) -> bool;
     /// Reports that `view` or the log's committed position may have changed.
     fn changed(&mut self, view: &ClusterView);
@@ -164,21 +165,24 @@ pub(crate) struct RaftNode {
     settings: NodeSettings,
     reads: PendingReads,
     ticks: usize,
-    /// The commit index at the last `store_commit_at_rest` check, which runs once per election timeout.
+    /// The commit index as `store_commit_at_rest` last saw it, one election timeout ago at most. An unchanged index
+    /// means that the log is idle.
     resting_commit: u64,
-    /// The last two samples of the commit index, older first. It is sampled four times per election timeout.
+    /// The last two samples of the commit index, older first, taken four times per election timeout. A leadership
+    /// transfer prefers a follower whose log reaches the older one.
     recent_commits: [u64; 2],
     /// The index of the last entry that every member is known to have.
     pub(crate) everywhere: u64,
     /// The term and index of the last successful `MsgAppendResponse` that this member has sent since it last received a
     /// heartbeat. An identical response is not sent again.
     confirmed: Option<(u64, u64)>,
-    /// The tick of each member's last message.
+    /// For each other member, the tick at which its last message arrived.
     heard: BTreeMap<MemberId, usize>,
     /// The reply channels of the proposed membership changes, by the index and term of their log entries.
     changes: BTreeMap<(u64, u64), oneshot::Sender<ChangeOutcome>>,
     roll_call: Option<RollCall>,
-    /// The number of roll calls (see `changes.rs`) so far. It makes the heartbeat context of each roll call unique.
+    /// How many membership changes have had to check first that the voters answer (see `changes.rs`). The count makes
+    /// the heartbeat context of each check unique.
     roll_calls: u64,
     pins: LogPins,
     proposals: Proposals,
@@ -231,7 +235,7 @@ impl RaftNode {
         })
     }
 
-    /// Takes an input. `advance` must follow, after one input or several.
+    /// Processes `input`. Call `advance` afterwards, once per input or once per batch of inputs.
     pub(crate) fn handle(&mut self, input: NodeInput) -> Result<(), Departure> {
         match input {
             NodeInput::Read(reply) => self.reads.add(reply),
@@ -401,7 +405,7 @@ impl RaftNode {
         }
     }
 
-    /// The notes to add to an outgoing message.
+    /// Returns the extra facts to send with `message`, in fields that raft does not read (see `notes.rs`).
     fn notes_for(&self, message: &Message) -> MessageNotes {
         let raft = &self.raw.raft;
         let sent_at = Some(LeaderTick { term: message.term, tick: self.ticks as u64 });
@@ -440,7 +444,8 @@ impl RaftNode {
     }
 
     fn hand_over(&mut self, to: Option<MemberId>) {
-        // A leader whose disk hangs cannot vote, so it hands over only if the others form a quorum.
+        // A member whose disk hangs cannot vote. So such a leader transfers the leadership only if the other live
+        // voters form a quorum.
         if self.has_write_older_than(1) && !self.view.table.majority(|id| id != self.settings.id && self.is_alive(id)) {
             return;
         }
@@ -450,8 +455,8 @@ impl RaftNode {
         }
     }
 
-    /// Returns the other live voter with the longest log. A voter that does not avoid the leadership (is not
-    /// *reluctant*) is preferred if its log reaches the index `needed`.
+    /// Returns the other live voter with the longest log; `None` if no other voter is alive. A voter that does not
+    /// avoid the leadership (is not *reluctant*) is preferred if its log reaches the index `needed`.
     fn best_successor(&self, needed: u64) -> Option<MemberId> {
         let is_preferred = |id| !self.reluctant.contains(id) && self.matched(id) >= needed;
         let others = self.view.table.voters().filter(|id| *id != self.settings.id && self.is_alive(*id));

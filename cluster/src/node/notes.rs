@@ -57,14 +57,14 @@ pub(super) enum MessageNotes {
     },
     Heartbeat {
         sent_at: Option<LeaderTick>,
-        /// The term of the entry up to which the receiver is to commit.
+        /// The term of the leader's entry at the heartbeat's commit index. The receiver compares it with its own log.
         committed_term: Option<u64>,
         /// Every member has the entry at the heartbeat's commit index.
         is_commit_everywhere: bool,
         pin: Option<PinNote>,
     },
     HeartbeatAnswer {
-        /// The sender avoids the leadership.
+        /// The sender prefers not to lead: it has `--avoid-leadership`, is stopping, or has resigned recently.
         is_reluctant: bool,
         report: FollowerReport,
         pin: Option<PinNote>,
@@ -78,7 +78,7 @@ pub(super) enum MessageNotes {
         asked_in: Option<u64>,
     },
     PreVoteAnswer {
-        /// The voter has had a leader within an election timeout.
+        /// The sender has known a leader within the last election timeout.
         has_just_had_leader: bool,
     },
     /// The other kinds have no notes.
@@ -109,7 +109,7 @@ impl MessageNotes {
         }
     }
 
-    /// Writes the notes into a message of their kind.
+    /// Stores the notes in fields of `message` that raft does not read. The message type must match this variant.
     pub(super) fn write(self, message: &mut Message) {
         let tick_field = |sent_at: Option<LeaderTick>| sent_at.map_or(0, |moment| moment.tick + 1);
         let pin_fields = |pin: Option<PinNote>| pin.map_or((0, 0), |pin| (pin.fetcher.0, pin.index));

@@ -1,4 +1,4 @@
-//! A member whose log is out of space: it falls silent, and restarts raft from its files when there is space again.
+//! Keeps the member out of Raft while its log is out of space, and restarts raft from its files once there is space.
 //!
 //! To Raft, this looks like a crash and a restart, which it allows at any time. The thread never waits for the volume.
 
@@ -11,7 +11,8 @@ use super::{Departure, RaftAdapter, RaftNode, Surroundings, TICKS_PER_HEARTBEAT,
 use crate::message::PeerMessage;
 
 impl RaftNode {
-    /// Stops taking part in Raft. A leader first tells another voter to campaign. The view then shows no leader.
+    /// Stops taking part in Raft, because the log is out of space. A leader first tells another voter to campaign. This
+    /// member then reports that it knows no leader.
     pub(super) fn fall_silent(&mut self, around: &mut impl Surroundings) {
         self.is_silent = true;
         warn!("no space for the log: this member takes no part in the cluster until its volume has free space");

@@ -5,8 +5,8 @@
 //! most twice the second, because an entry may wait for a running write. One fast follower is not enough: its election
 //! would need the vote of a member with a slow disk, which may come too late every time.
 //!
-//! The leader hands over after one wait of 1.5 election timeouts for its disk, or after several seconds of waits above
-//! one heartbeat.
+//! The leader transfers the leadership after one wait of 1.5 election timeouts for its disk, or after several seconds
+//! in which its waits exceed one heartbeat interval.
 
 use std::collections::VecDeque;
 
@@ -20,17 +20,18 @@ const SLOWER_FACTOR: usize = 4;
 /// The period, in election timeouts, at which `Pace::slow_ticks` is halved. The leader transfers the leadership when
 /// that count reaches the ticks of one period, which happens if its disk is slow for over half of the time.
 const SPAN_ELECTIONS: usize = 5;
-/// A member that is elected again within this many election timeouts of handing over does not hand over for a slow disk
-/// again in that time. Otherwise the leadership could go round in circles. A stalled disk is handled separately.
+/// After a member has transferred the leadership because of a slow disk, it does not do so in a later term for this
+/// many election timeouts. Otherwise the leadership could go round in circles. A stalled disk is handled separately.
 const CIRCLE_ELECTIONS: usize = 60;
 
 /// How long this leader's entries wait for the disks, in ticks.
 #[derive(Default)]
 pub(super) struct Pace {
-    /// One record for each tick at which the log had grown. It stays until the leader has fsynced that entry.
+    /// The waiting times of sampled entries, oldest first. Each tick samples the newest entry if the log has grown. A
+    /// sample is removed once the leader has fsynced its entry.
     waits: VecDeque<SyncWait>,
     slow_ticks: usize,
-    /// The term and the tick of the last hand-over.
+    /// The term and the tick at which this member last began a leadership transfer because of its slow disk.
     handed_over: Option<(u64, usize)>,
 }
 

@@ -1,4 +1,6 @@
-//! Pins the log for *fetchers*, the members that fetch a snapshot, until the log's ordinary tail covers them again.
+//! Keeps the log entries that a *fetcher*, a member that fetches a snapshot, needs afterwards.
+//!
+//! Such a *pin* prevents trimming until the fetcher needs only the log's tail, which is kept anyway.
 //!
 //! Any member may send the snapshot, and any voter may lead when the fetcher returns, so all members must keep the log.
 //! The sender announces its pins in its answers to heartbeats, and the leader announces all pins in its heartbeats. A
@@ -13,7 +15,8 @@ use storage::MemberId;
 use super::notes::PinNote;
 use super::{RaftNode, TICKS_PER_HEARTBEAT};
 
-/// The election timeouts that a pin lasts after another member announced it, or after the fetcher was last heard.
+/// A pin expires this many election timeouts after another member last announced it. On a leader, the time also
+/// restarts while the fetcher is alive and still catching up.
 const NAMED_ELECTIONS: usize = 3;
 /// How long a fetcher may take to fsync the received snapshot and to start on it, in election timeouts.
 const START_ELECTIONS: usize = 120;
@@ -43,10 +46,11 @@ struct LogPin {
     index: u64,
     /// The number of running transfers from this member to the fetcher.
     transfers: usize,
-    /// The tick until which this member waits for the fetcher to start.
+    /// The value of `LogPins::now` until which this member keeps the pin after sending a snapshot, so that the fetcher
+    /// has time to start.
     awaited_until: usize,
     named_until: usize,
-    /// The ticks for which the fetcher has followed this leader.
+    /// The ticks that the fetcher has spent catching up, counted while it is alive and this member leads.
     catch_up_ticks: usize,
 }
 
@@ -62,8 +66,9 @@ impl LogPins {
         self.by_fetcher.values().map(|pin| pin.index).fold(upto, u64::min)
     }
 
-    /// The pin to announce in a heartbeat or its answer. A follower announces only the pins of its own transfers,
-    /// because echoed pins would never expire. A message holds one pin, so each heartbeat announces the next.
+    /// Returns the pin to announce in a heartbeat or its response; `None` if there is none. A follower announces only
+    /// the pins of its own transfers, because echoed pins would never expire. A message holds one pin, so the pins take
+    /// turns.
     pub(super) fn name_one(&self, leads: bool, ticks: usize) -> Option<PinNote> {
         let turn = ticks / TICKS_PER_HEARTBEAT as usize;
         let named = || self.by_fetcher.iter().filter(|(_, pin)| leads || pin.is_own(self.now));

@@ -12,7 +12,8 @@ use storage::MemberId;
 use super::RaftNode;
 use super::notes::LeaderTick;
 
-/// The most election timeouts that a small proposal may take to reach the leader.
+/// The leader drops a proposal that took longer than this many election timeouts to arrive. A large proposal gets its
+/// transmission time on top.
 const AGE_ELECTIONS_MAX: usize = 3;
 /// The bytes that the slowest link is expected to transmit in an election timeout: 2 Mbit/s by default.
 const BYTES_PER_ELECTION: usize = 256 << 10;
@@ -20,12 +21,12 @@ const BYTES_PER_ELECTION: usize = 256 << 10;
 /// as lost, whatever its size.
 const LOST_ELECTIONS: usize = 8;
 
-/// The proposals that one member remembers.
+/// What a member remembers in order to detect duplicate and late proposals.
 #[derive(Default)]
 pub(super) struct Proposals {
     heard: LeaderTick,
-    /// On a leader, the last appended frame of each proposer; on a follower, the last frame that it has sent. Repeats
-    /// of earlier frames are not dropped, because a frame that arrived out of order has had no effect.
+    /// The last proposal of each proposer: on a leader, the last one appended; on a follower, the last one sent.
+    /// Repeats of earlier proposals are not dropped, because a proposal that arrived out of order has had no effect.
     last: BTreeMap<MemberId, PassedFrame>,
 }
 
@@ -50,7 +51,7 @@ impl Proposals {
         self.last.retain(|_, passed| ticks < passed.until);
     }
 
-    /// Forgets a proposer's last frame, so that its next repeat is not dropped.
+    /// Forgets the last proposal of `proposer`, so that a repeat of it is not dropped as a duplicate.
     pub(super) fn forget(&mut self, proposer: MemberId) {
         self.last.remove(&proposer);
     }
@@ -77,7 +78,8 @@ impl RaftNode {
         }
     }
 
-    /// Appends the proposal of another member, unless it is too old.
+    /// On the leader, appends a follower's proposal to the log. Drops it if `echo`, the leader's tick that the follower
+    /// had last received, is too old or from another term.
     pub(super) fn take_proposal(&mut self, mut message: Message, echo: Option<LeaderTick>) {
         let Some(frame) = message.entries.pop().map(|entry| entry.data) else { return };
         let age_max = AGE_ELECTIONS_MAX * self.settings.election_ticks + self.travel_ticks(frame.len());
@@ -89,7 +91,7 @@ impl RaftNode {
         }
     }
 
-    /// The ticks that `bytes` take on the slowest link.
+    /// Returns the ticks needed to transmit `bytes` at the lowest expected bandwidth, `BYTES_PER_ELECTION`.
     pub(super) fn travel_ticks(&self, bytes: usize) -> usize {
         bytes.saturating_mul(self.settings.election_ticks) / BYTES_PER_ELECTION
     }

@@ -89,10 +89,12 @@ impl RaftNode {
         });
     }
 
-    /// Does the part of a `Ready` that needs no fsync. Returns the members that were not reached.
+    /// Does the part of `ready` that needs no fsync: sends a leader's messages, answers reads, and gives committed
+    /// entries to the committer. Returns the ids of the members to report to raft as unreachable.
     fn go_ahead(&mut self, ready: &mut Ready, mode: SyncMode, around: &mut impl Surroundings) -> Vec<u64> {
         let is_strict = matches!(mode, SyncMode::Strict { .. });
-        // A sole voter elects itself at once, so a leader's term may not be durable yet.
+        // Send early only if the current term is on the disk. A sole voter elects itself at once, so it may lead before
+        // that.
         let may_send = !is_strict && self.raw.raft.term == self.store.hard().term;
         let unreached = if may_send { self.send(ready.take_messages(), around) } else { Vec::new() };
 
@@ -185,7 +187,7 @@ impl RaftNode {
     }
 
     /// Returns the remaining voter if the cluster has two voters and an entry that is not applied yet removes one of
-    /// them.
+    /// them. Returns `None` in every other case.
     fn sole_survivor(&self) -> Result<Option<MemberId>, Departure> {
         let log = &self.raw.raft.raft_log;
         if self.view.table.voters().count() == 2 {

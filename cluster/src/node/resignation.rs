@@ -40,7 +40,7 @@ const RELUCTANT_ELECTIONS: usize = 60;
 /// longer wait also gives large entries the time to pass a very slow link.
 const DOUBLINGS_MAX: u32 = 5;
 
-/// The signs, collected in the leader's current term, that its link blocks writes.
+/// The evidence, collected in the leader's current term, that its network link keeps writes from committing.
 #[derive(Default)]
 pub(super) struct LeaderTrouble {
     /// The report in each follower's last answer to a heartbeat.
@@ -49,8 +49,8 @@ pub(super) struct LeaderTrouble {
     awaited: u64,
     /// The sum of the voters' matched indexes, each capped at `awaited`. A change of the sum means that entries arrive.
     progress: u64,
-    /// The ticks, since `progress` last changed, in which `awaited` was uncommitted although a quorum waited for no
-    /// disk.
+    /// The ticks, since `progress` last changed, in which `awaited` stayed uncommitted although no slow disk kept a
+    /// quorum from acknowledging it.
     undelivered_ticks: usize,
     /// The ticks in a row in which a quorum has reported lost proposals.
     complaint_ticks: usize,
@@ -59,11 +59,13 @@ pub(super) struct LeaderTrouble {
 /// A member's last resignation.
 #[derive(Default)]
 pub(super) struct Resignation {
-    /// The tick at which the abstention ends.
+    /// The tick until which this member neither campaigns nor refuses other candidates' pre-votes; 0 once there is a
+    /// leader.
     abstains_until: usize,
     reluctant_until: usize,
     committed: u64,
-    /// The number of resignations since the last one that has helped.
+    /// The number of this member's resignations in a row after which writes did not recover. Each doubles the wait
+    /// before the next one.
     count: u32,
 }
 
@@ -81,7 +83,7 @@ impl RaftNode {
         }
     }
 
-    /// Resigns if the network has blocked writes for too long. Call this on each tick.
+    /// Makes this leader step down if the network has blocked writes for too long. Call this on each tick.
     pub(super) fn resign_if_blocked(&mut self) {
         if self.raw.raft.leader_id != raft::INVALID_ID {
             self.resignation.abstains_until = 0;
@@ -94,8 +96,8 @@ impl RaftNode {
             return;
         }
 
-        // A leader that cannot commit still serves reads and renewals, so it stays if nobody can replace it. The timers
-        // restart, because a member that returns may have a good link to this leader.
+        // A leader that cannot commit still serves reads and lease renewals, so it stays if nobody can replace it. The
+        // timers restart, because a member that returns may have a good link to this leader.
         if !self.can_be_replaced() {
             self.trouble.undelivered_ticks = 0;
             self.trouble.complaint_ticks = 0;
@@ -115,18 +117,20 @@ impl RaftNode {
         }
     }
 
-    /// True from a resignation until there is a new leader or the abstention has run out.
+    /// True while this member, having stepped down as leader, must not campaign. That lasts until there is a new
+    /// leader, or for `ABSTAIN_ELECTIONS`.
     pub(super) fn abstains(&self) -> bool {
         self.ticks < self.resignation.abstains_until
     }
 
-    /// True for a while after a resignation, because this member's link may still be bad.
+    /// True if this member has stepped down within the last `RELUCTANT_ELECTIONS`. It then asks not to be given the
+    /// leadership, because its link may still be bad.
     pub(super) fn has_resigned_lately(&self) -> bool {
         self.ticks < self.resignation.reluctant_until
     }
 
-    /// True if this member abstains, and the candidate that sent `request` lacks none of this member's committed
-    /// entries. The candidate then gets no refusal, although its log is shorter.
+    /// True if the pre-vote `request` is to be ignored instead of refused, although the candidate's log is behind this
+    /// member's. That applies while this member abstains, if the candidate lacks none of its committed entries.
     pub(super) fn lets_pass(&self, request: &Message) -> bool {
         let (committed, committed_term) = self.raw.raft.raft_log.commit_info();
         self.abstains() && (request.log_term, request.index) >= (committed_term, committed)
@@ -170,8 +174,8 @@ impl RaftNode {
         }
     }
 
-    /// Counts the ticks in which a quorum reports lost proposals. It restarts the count if the commit waits too,
-    /// because the proposals may then only be queued behind a large entry.
+    /// Counts the consecutive ticks in which a quorum reports lost proposals. The count restarts if a commit has waited
+    /// for an election timeout too, because the proposals may then only be queued behind a large entry.
     fn time_complaints(&mut self) {
         let has_quorum = self.view.table.majority(|id| self.live_report(id).has_lost_proposals);
         let counts = has_quorum && !self.has_commit_waited(1);
@@ -217,7 +221,8 @@ impl RaftNode {
         self.raw.become_follower();
     }
 
-    /// True for a live follower that waits neither for its own disk, nor for old entries from the leader's.
+    /// True if follower `id` is alive, has reported all its entries as fsynced, and does not wait for the leader to
+    /// read old entries from the disk.
     fn waits_for_no_disk(&self, id: MemberId) -> bool {
         self.live_report(id).is_synced && !self.next_old_entry(id).is_some_and(|next| self.store.is_ordered(next))
     }

@@ -10,7 +10,8 @@ use raft::prelude::Message;
 use super::RaftNode;
 
 impl RaftNode {
-    /// Handles a follower's request for the read index, on the leader.
+    /// Handles a follower's ReadIndex request on the leader. Answers at once if the two are a quorum in the same term;
+    /// otherwise raft first confirms the leadership with a round of heartbeats.
     pub(super) fn take_read(&mut self, mut question: Message, asked_in: Option<u64>) {
         if self.is_quorum_with(&question, asked_in) {
             return self.answer_read(question);
@@ -22,7 +23,7 @@ impl RaftNode {
 
     fn is_quorum_with(&self, question: &Message, asked_in: Option<u64>) -> bool {
         let raft = &self.raw.raft;
-        // Before its first commit, a leader does not know how far earlier leaders have committed.
+        // Require a commit in this term: before that, a leader does not know how far earlier leaders have committed.
         raft.commit_to_current_term()
             && asked_in == Some(raft.term)
             && self.view.table.majority(|id| id == self.settings.id || id.0 == question.from)

@@ -4,8 +4,8 @@
 //! `MsgAppendResponse`s, wait for that fsync. Until then, raft does not count the entries as stored on this member, and
 //! the committer does not get them.
 //!
-//! A new term, a vote, a replaced entry or a table of members is different. The node itself fsyncs the queue and then
-//! the change, before it sends any message that depends on either.
+//! A new term, a vote, a replaced entry or a membership change is different. The node's own thread fsyncs the queued
+//! entries and then the change, before it sends any message that depends on either.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub(super) struct Unsynced {
     /// Maps a log index to the number of the newest `Ready` that is durable once that index is fsynced.
     readies: BTreeMap<u64, u64>,
     confirmations: Vec<Message>,
-    /// The tick at which the writer was given its last write.
+    /// The tick at which the latest WAL write was scheduled for the writer thread.
     ordered_at: usize,
 }
 
@@ -34,7 +34,8 @@ pub(super) fn is_confirmation(message: &Message) -> bool {
 }
 
 impl RaftNode {
-    /// True if the next `Ready` adds nothing but frames at the end of the log.
+    /// True if the next `Ready` at most appends normal entries: it changes no term or vote, replaces no entry, and has
+    /// no membership change. The writer thread may then fsync it.
     pub(super) fn only_extends_log(&self) -> bool {
         let raft = &self.raw.raft;
         let stored = self.store.hard();
@@ -49,7 +50,7 @@ impl RaftNode {
     /// They keep their order, because a leader takes responses that are out of order as a sign of lost entries.
     pub(super) fn defer_confirmations(&mut self, messages: &mut Vec<Message>) {
         self.unsynced.confirmations.extend(messages.extract_if(.., |message| is_confirmation(message)));
-        // While a disk hangs, each heartbeat brings the same confirmation again.
+        // Drop duplicates: while the disk hangs, each heartbeat leads to the same `MsgAppendResponse` again.
         self.unsynced.confirmations.dedup();
     }
 
@@ -69,7 +70,8 @@ impl RaftNode {
             && self.raw.raft.raft_log.committed > self.store.last_synced()
     }
 
-    /// Gives the writer its next write, and tells raft and the leader which entries are fsynced by now.
+    /// Schedules the writer thread's next WAL write, tells raft which entries are fsynced by now, and sends the
+    /// deferred `MsgAppendResponse`s for those entries.
     pub(super) fn follow_disk(&mut self, around: &mut impl Surroundings) -> Result<(), Error> {
         if self.store.was_refused() {
             self.store.sync_queued()?;

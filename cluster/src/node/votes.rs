@@ -37,13 +37,13 @@ pub(super) struct PreVotes {
     led_at: Option<usize>,
     /// The campaigns that this member has given up since it last knew a leader.
     yields: usize,
-    /// The last tick at which a candidate had a worse log than this member.
+    /// The last tick at which this member refused a pre-vote because the candidate's log was behind its own.
     refused_at: Option<usize>,
 }
 
 impl RaftNode {
-    /// Handles a pre-vote request. A candidate with a worse log gets a refusal even while this member has a leader,
-    /// although raft would not answer then.
+    /// Handles a pre-vote request. A candidate whose log is behind this member's gets a refusal even while this member
+    /// has a leader, although raft would not answer then. `lets_pass` is the one exception.
     pub(super) fn take_candidate(&mut self, request: Message) {
         if self.raw.raft.raft_log.is_up_to_date(request.index, request.log_term) {
             self.raw.step(request);
@@ -79,7 +79,9 @@ impl RaftNode {
             && !self.pre_votes.refused_at.is_some_and(is_recent)
     }
 
-    /// Passes the answers to a pre-vote on to raft, once they are complete or overdue. Call this on each tick too.
+    /// Passes the answers to this member's pre-vote on to raft, once they are complete or overdue, or at once after the
+    /// loss of a leader. A refusal makes the member give up the campaign (see `YIELDS_MAX`). Call this on each tick
+    /// too.
     pub(super) fn count_pre_votes(&mut self) {
         let is_failover =
             self.has_just_had_leader() && self.pre_votes.answers.values().all(|answer| answer.has_just_had_leader);

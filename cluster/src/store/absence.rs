@@ -1,4 +1,4 @@
-//! The entries older than the log's tail, which a leader keeps only while a member lacks them.
+//! Lets a leader keep entries that are older than the log's tail, but only while another member lacks them.
 
 use super::RaftStore;
 

@@ -9,11 +9,13 @@ use storage::Error;
 use super::{LogIndex, RaftStore, weight};
 use crate::records::{RaftRecord, Reserve};
 
-/// The bytes that the new frame reserves for the point with its table, and for the hard state.
+/// The bytes that the rewritten log reserves for the trim point (which includes the table of members) and the hard
+/// state.
 const OTHER_RECORDS_BYTES: u64 = 1 << 20;
 
 impl LogIndex {
-    /// The records that replace the whole log, with their weight; `None` if a needed entry is not in memory.
+    /// Builds the records that replace the whole log, and returns them with the bytes to reserve on the disk. Returns
+    /// `None` if an entry that must be kept is no longer cached.
     fn records_from_memory(&self) -> Option<(Vec<RaftRecord>, u64)> {
         let before_cached = self.cached.front().map_or(self.last(), |first| first.index - 1);
         let point = before_cached.max(self.point.index).max(self.erased_below.0.saturating_sub(1));
@@ -29,7 +31,8 @@ impl LogIndex {
 }
 
 impl RaftStore {
-    /// True if the files need a repair, which the next write does. It never waits: a busy writer repairs them anyway.
+    /// True if the next write will check the WAL files, and repair any damage that it finds. Returns false without
+    /// waiting if another thread has locked the files.
     pub(super) fn awaits_repair(&self) -> bool {
         self.records.try_lock().is_some_and(|records| records.log.is_suspect())
     }

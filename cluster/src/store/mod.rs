@@ -1,7 +1,7 @@
 //! A member's copy of the log: the records on the disk, and an index of the entries in memory.
 //!
-//! The index changes only by `LogIndex::learn`, both after an fsync and at a start. One thread writes at a time: the
-//! writer thread when the node has ordered a write (`queue.rs`), or else the caller.
+//! Only `LogIndex::learn` changes the index's list of entries, after an fsync and at a start. One thread writes at a
+//! time: the writer thread if the node has scheduled a write for it (`queue.rs`), or else the caller.
 
 mod absence;
 mod cut;
@@ -34,7 +34,7 @@ use crate::table::MemberTable;
 const CACHED_BYTES: u64 = if cfg!(test) { 3 * ENTRY_BYTES } else { 16 << 20 };
 /// An entry's *weight* is its content plus this many bytes, because it may occupy a physical sector by itself.
 const ENTRY_BYTES: u64 = 4096;
-/// The most weight of entries in one frame. A single heavier entry gets a frame of its own.
+/// The most weight of entries in one frame (one write to the WAL). A single heavier entry gets a frame of its own.
 const FRAME_BYTES: u64 = if cfg!(test) { 3 * ENTRY_BYTES } else { 3 << 20 };
 /// A cluster's first Raft term. A single node (a server without Raft) reports this term to its clients, and the term
 /// that they see must not decrease when that node becomes a cluster.
@@ -45,7 +45,7 @@ const FIRST_TERM: u64 = 2;
 pub struct RaftStore {
     index: Arc<Mutex<LogIndex>>,
     records: Arc<Mutex<RecordLog>>,
-    /// The write in progress. This lock is never taken while another one is held.
+    /// The writer thread's current write, or its result. Never take this lock while holding `index` or `records`.
     write: Arc<Mutex<Write>>,
 }
 
@@ -67,7 +67,7 @@ struct LogIndex {
     queue: Queue,
     /// Every WAL file that ends before this WAL position has been freed.
     freed_before: Position,
-    /// The tables of members among the entries, by index.
+    /// The new table of members from each membership change in the log, by the index of its entry.
     tables: BTreeMap<u64, MemberTable>,
     cached: VecDeque<LogEntry>,
     cached_bytes: u64,
@@ -77,7 +77,7 @@ struct LogIndex {
     disk_bytes: u64,
     /// The most weight of entries that a leader keeps for members that lack them.
     absence_bytes: u64,
-    /// The entries below this position are to be erased from the disk.
+    /// The highest log index that was passed to `erase`. The entries below it are to be erased from the disk.
     erased_below: Position,
     /// The WAL position from which on the files have never contained an entry below `erased_below`. Earlier frames are
     /// trimmed even if they belong to the log's tail.
@@ -86,7 +86,8 @@ struct LogIndex {
     /// ever.
     failure: Option<Error>,
     is_out_of_space: bool,
-    /// True if the database file was marked as wrong when the store was opened, and no snapshot has arrived since.
+    /// True while a resync needs a snapshot: `open` has found the mark of `mark_outvoted`, and no snapshot has arrived
+    /// since.
     awaits_state: bool,
 }
 
@@ -94,7 +95,7 @@ struct LogIndex {
 struct EntrySlot {
     index: u64,
     term: u64,
-    /// The position of the frame that contains the entry.
+    /// The WAL position of the frame that contains the entry.
     frame_position: Position,
     /// Where the entry's content lies in the files; `None` for an entry that an earlier process wrote.
     content: Option<FramePlace>,
@@ -124,7 +125,7 @@ impl LogIndex {
                 self.hard = HardRecord { commit: hard.commit.max(self.hard.commit), ..hard };
                 self.stored_commit = hard.commit;
             }
-            // Only `open` evaluates this record, so it takes effect at the next start.
+            // Only `open` evaluates this record, which marks a resync. So it takes effect at the next start.
             RaftRecord::Outvoted(_) => {}
             RaftRecord::Entry(entry) => {
                 if self.slots.back().is_some_and(|last| last.index >= entry.index) {
@@ -184,7 +185,8 @@ impl LogIndex {
         self.cached.get(usize::try_from(index.checked_sub(self.cached.front()?.index)?).ok()?).cloned()
     }
 
-    /// An entry of the log that is queued or cached.
+    /// Returns the entry at `index` from the write queue or the cache; `None` if it is only on the disk, or not in the
+    /// log.
     fn in_memory(&self, index: u64) -> Option<LogEntry> {
         self.queued(index).cloned().or_else(|| self.slot(index).and_then(|_| self.cached(index)))
     }
@@ -244,10 +246,11 @@ impl RaftStore {
         })
     }
 
-    /// Bootstraps a cluster: its log begins after `index`, the last frame that its members already have.
+    /// Bootstraps a cluster with the members in `table`. The Raft log begins after `index`, the last WAL position that
+    /// the members' data already contains.
     pub fn found(&self, Position(index): Position, table: MemberTable) -> Result<(), Error> {
-        // `starts` must not be below the generation that this directory had as a single node. Each increment of that
-        // generation wrote a frame, so `index` is high enough.
+        // `starts` counts this member's starts, and must not be below the generation that this directory had as a
+        // single node. Each increment of that generation wrote a frame, so `index` is high enough.
         let hard = HardRecord { term: FIRST_TERM, vote: 0, commit: index, starts: index };
         self.write_when_space(vec![RaftRecord::Point(LogPoint { index, term: index.min(1), table }, false)], hard)
     }
@@ -259,7 +262,7 @@ impl RaftStore {
         self.write_when_space(Vec::new(), HardRecord { term: hard.term.max(term), ..hard })
     }
 
-    /// The random id that the directory got when it was made.
+    /// Returns the random id that this member's WAL got when it was created.
     pub(crate) fn log_id(&self) -> WalId {
         self.records().log.id()
     }
@@ -282,8 +285,9 @@ impl RaftStore {
         is_newer || (!has_state && self.index().term(point.index) == Some(point.term))
     }
 
-    /// Continues the log from another member's snapshot. The vote stays unless the term rises. Later entries stay if
-    /// the log matches the snapshot, because this member may have confirmed them.
+    /// Makes the log continue after `point`, the last entry of a snapshot from another member. The vote is kept unless
+    /// the term rises. Later entries are kept if the log contains `point`, because this member may have acknowledged
+    /// them.
     pub fn go_on_from(&self, point: LogPoint) -> Result<(), Error> {
         let mut hard = self.hard();
         let keeps_rest = self.index().term(point.index) == Some(point.term);
@@ -312,7 +316,7 @@ impl RaftStore {
         self.force_alone_at(id, &[])
     }
 
-    /// Like `force_alone`. `peer_urls` is used if the member was removed, and so has none in the table.
+    /// Like `force_alone`. The member gets `peer_urls` if it was removed, and so has no peer URLs in the table.
     pub fn force_alone_at(&self, id: MemberId, peer_urls: &[String]) -> Result<Position, Error> {
         let hard = self.hard();
         let index = self.index().last() + 1;
@@ -324,8 +328,8 @@ impl RaftStore {
         Ok(Position(index - 1))
     }
 
-    /// Counts a start of this member in the hard state. Also raises the commit index to `flushed`, the position of the
-    /// database file, because only committed entries are flushed.
+    /// Increments and persists the number of this member's starts. Also raises the commit index to `flushed`, the
+    /// position of the database file, because only committed entries are flushed.
     pub fn start_at(&self, flushed: Position) -> Result<(), Error> {
         let hard = self.hard();
         if self.awaits_state() {
@@ -343,13 +347,14 @@ impl RaftStore {
         self.write_when_space(Vec::new(), HardRecord { commit, starts: hard.starts + 1, ..hard })
     }
 
-    /// The position before the first entry. The log cannot continue a database file below this position.
+    /// Returns the index up to which the log is trimmed. A database file that ends before this index cannot catch up
+    /// from the log.
     pub fn trimmed(&self) -> Position {
         let index = self.index();
         Position(if index.awaits_state { u64::MAX } else { index.point.index })
     }
 
-    /// The last position that is committed, and fsynced here.
+    /// Returns the index of the last entry that is both committed and fsynced on this member.
     pub fn committed(&self) -> Position {
         let index = self.index();
         Position(if index.awaits_state { 0 } else { index.hard.commit })
@@ -361,7 +366,7 @@ impl RaftStore {
         index.table_at(index.hard.commit).clone()
     }
 
-    /// The members after the last entry, committed or not.
+    /// Returns the newest table of members in the log, even if its entry is not committed yet.
     pub fn newest_table(&self) -> MemberTable {
         self.index().table_at(u64::MAX).clone()
     }
@@ -384,20 +389,22 @@ impl RaftStore {
         self.index().flushed = index;
     }
 
-    /// True if all entries from `first` on are in memory, and none is a table.
+    /// True if all fsynced entries from index `first` on are cached, and none of them is a membership change.
     pub(crate) fn has_only_cached_frames(&self, first: u64) -> bool {
         let index = self.index();
         (first > index.last() || index.cached(first).is_some()) && index.tables.range(first..).next().is_none()
     }
 
-    /// True if the entries after `matched` are in the tail, which `trim` keeps even without a pin.
+    /// True if the entries after index `matched` lie within the newest `tail_bytes` of the log, which `trim` always
+    /// keeps.
     pub(crate) fn is_in_tail(&self, matched: u64, tail_bytes: u64) -> bool {
         let index = self.index();
         let next_and_last = index.slot(matched + 1).zip(index.slots.back());
         next_and_last.map_or(matched >= index.last(), |(next, last)| next.upto + tail_bytes >= last.upto)
     }
 
-    /// Where the content of an entry lies in the files, if that is known.
+    /// Returns where the content of the entry at `index` lies in the WAL files; `None` if the log has no such fsynced
+    /// entry, or if it was written before this store was opened.
     pub(crate) fn content_location(&self, index: u64) -> Option<FramePlace> {
         self.index().slot(index)?.content
     }
@@ -406,13 +413,15 @@ impl RaftStore {
         self.index().disk_bytes
     }
 
-    /// Fsyncs the queue, and then entries and the hard state.
+    /// Writes and fsyncs, on this thread, first the entries in the writer thread's queue, and then `entries` and
+    /// `hard`.
     pub(crate) fn append(&self, entries: Vec<LogEntry>, hard: HardRecord) -> Result<(), Error> {
         self.sync_queued()?;
         self.append_frames(entries, hard)
     }
 
-    /// Writes entries in frames of limited weight. No frame stores a commit index beyond its last entry.
+    /// Writes `entries` in WAL frames of at most `FRAME_BYTES`, each with the hard state. The commit index in each
+    /// frame but the last is capped at that frame's last entry.
     fn append_frames(&self, entries: impl IntoIterator<Item = LogEntry>, hard: HardRecord) -> Result<(), Error> {
         let mut frame = Vec::new();
         let mut bytes = 0;
@@ -453,8 +462,8 @@ impl RaftStore {
         index.forget_before(first_clean_frame, upto);
     }
 
-    /// Queues a trim of the long WAL segments that a past write load has left, unless they contain entries above
-    /// `upto`. So an idle member keeps no file that is mostly empty. Returns at once if the writer thread holds the
+    /// Queues a trim of the oversized WAL segments that a past write load has left, unless they contain entries above
+    /// `upto`. So an idle member keeps no file that is mostly empty. Does nothing if the writer thread has locked the
     /// files; a later call then queues the trim.
     pub(crate) fn shorten_at_rest(&self, upto: u64) {
         let Some(records) = self.records.try_lock() else { return };
@@ -496,7 +505,7 @@ impl RaftStore {
         index.first_needed_frame() > index.freed_before
     }
 
-    /// Returns the error of an earlier read for raft, if one has failed.
+    /// Returns an error if an earlier read of entries for raft has failed. The member must then stop.
     pub(crate) fn check_reads(&self) -> Result<(), Error> {
         self.index().failure.clone().map_or(Ok(()), Err)
     }
@@ -572,7 +581,8 @@ impl raft::Storage for RaftStore {
             let entries = self.index().take_read_entries(low, high, max_bytes);
             return if entries.is_empty() { Err(StorageError::LogTemporarilyUnavailable.into()) } else { Ok(entries) };
         }
-        // Raft panics at an error here. So it gets no entries, and the node calls `check_reads` before it acts.
+        // Raft panics if this method returns an I/O error. So store the error and return no entries. The node finds the
+        // error with `check_reads` before it acts on raft's output.
         let entries = self.read(low, high, max_bytes).unwrap_or_else(|error| {
             self.index().failure = Some(error);
             Vec::new()

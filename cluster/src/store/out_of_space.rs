@@ -1,4 +1,4 @@
-//! The log on a full volume: it drops the entries that the database file has, and detects when there is space again.
+//! Handles a full volume: frees the log entries that are flushed, and detects when there is space again.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use crate::records::{HardRecord, RaftRecord, Reserve};
 const FULL_PAUSE: Duration = Duration::from_millis(100);
 
 impl RaftStore {
-    /// True from a write that found no space until there is space for it.
+    /// True if a log write has failed with `NoSpace` even after old files were freed, and there is still no space for
+    /// it.
     pub(crate) fn is_out_of_space(&self) -> bool {
         self.index().is_out_of_space
     }
@@ -46,7 +47,8 @@ impl RaftStore {
     }
 
     /// Checks whether the write that failed with `NoSpace` would fit now, without repeating that write. If it would,
-    /// persists the commit index, so that raft can restart from the files, and returns true.
+    /// persists the commit index, so that raft can restart from the files, and returns true. False means still no
+    /// space.
     pub(crate) fn try_refused_write(&self) -> Result<bool, Error> {
         self.shed()?;
         let space = self.records().make_space_for_refused();
@@ -56,7 +58,8 @@ impl RaftStore {
         }
     }
 
-    /// Like `shed`, but also deletes the spare files that the log keeps for reuse.
+    /// Frees the WAL files whose entries are all flushed, and also deletes the spare files that the WAL keeps for
+    /// reuse.
     pub(crate) fn shed_for_others(&self) -> Result<(), Error> {
         self.shed()?;
         let mut records = self.records();
@@ -65,7 +68,8 @@ impl RaftStore {
         Ok(())
     }
 
-    /// Frees the files whose entries are all flushed. A member that needs them has to fetch a snapshot.
+    /// Frees the WAL files whose entries are all flushed. A lagging member that needs those entries has to fetch a
+    /// snapshot.
     pub(super) fn shed(&self) -> Result<(), Error> {
         self.finish_order()?;
         self.rewrite_if_cut()?;

@@ -6,13 +6,14 @@ use super::RaftStore;
 use crate::records::{RaftRecord, Reserve};
 
 impl RaftStore {
-    /// Marks the database file as wrong. From the next `open` on, the log continues only from a fetched snapshot.
+    /// Records in the log that the database file must be replaced. From the next `open` on, the member must fetch a
+    /// snapshot before it can start.
     pub(crate) fn mark_outvoted(&self) -> Result<(), Error> {
         self.write(vec![RaftRecord::Outvoted(true)], self.hard(), Reserve::Used)
     }
 
     /// True if the member has begun a resync, and has fetched no snapshot since. Meanwhile `trimmed` returns
-    /// `u64::MAX`, so that the log continues no database file, and `committed` returns zero.
+    /// `u64::MAX`, so that every database file counts as too old for the log, and `committed` returns zero.
     pub fn awaits_state(&self) -> bool {
         self.index().awaits_state
     }

@@ -1,10 +1,11 @@
 //! The queue of the log's writer thread: entries that extend the log, trims, and the freeing of files.
 //!
-//! The node *orders* one write at a time. The writer executes the order, and touches only the files. The node then
-//! applies the result to the index. So the index changes only under the node's lock, never between two reads of raft.
+//! The node schedules one WAL write at a time (an `Order`). The writer thread executes it, and touches only the files.
+//! The node then applies the result to the index. So the index changes only under the node's lock, never between two
+//! reads by raft.
 //!
-//! An order writes the stored term and vote again. Every other write finishes the order first, so that the order cannot
-//! overwrite a newer term or vote.
+//! A scheduled write repeats the stored term and vote. Every other write first waits for it to finish, so that it
+//! cannot overwrite a newer term or vote.
 
 use std::collections::VecDeque;
 
@@ -17,21 +18,22 @@ use crate::records::{LogEntry, RaftRecord, Reserve, WrittenFrame};
 /// The work that waits for the writer thread.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// The entries after the last fsynced one. No table of members is among them. Raft's limits on entries in flight
+    /// The entries that are not fsynced yet. None of them is a membership change. Raft's limits on entries in flight
     /// bound their number.
     entries: VecDeque<LogEntry>,
     /// The index up to which the next write trims the log.
     pub(super) point: Option<u64>,
     pub(super) stores_commit: bool,
-    /// True if the next order frees a file. Only one is freed per tick, as each costs an fsync of the directory.
+    /// True if the next scheduled write also frees an old WAL file. Only one is freed per tick, as each costs an fsync
+    /// of the directory.
     pub(super) frees_file: bool,
-    /// True from an order until the node has applied its result.
+    /// True while a write is scheduled or running, or its result is not yet applied to the index.
     is_ordered: bool,
-    /// True if the last order found no space.
+    /// True if the last scheduled write failed with `NoSpace`.
     was_refused: bool,
 }
 
-/// The one write in progress. Its lock is held during the fsync.
+/// The state of the writer thread's current write. The mutex around this value is held during the fsync.
 #[derive(Debug, Default)]
 pub(super) enum Write {
     #[default]
@@ -42,7 +44,7 @@ pub(super) enum Write {
 
 #[derive(Debug)]
 pub(super) struct Order {
-    /// Empty if only a file is to be freed.
+    /// The records to append as one WAL frame. Empty if the only work is to free a file.
     frame: Vec<RaftRecord>,
     /// The WAL position of the first frame that is still needed. The oldest WAL file is freed if it ends before that
     /// frame. `None` frees no file.
@@ -98,7 +100,7 @@ impl RaftStore {
         }
     }
 
-    /// Makes the next order fsync the commit index, unless the disk already has it.
+    /// Makes the next scheduled write persist the commit index, unless the disk already has it.
     pub(crate) fn store_commit(&self) {
         let mut index = self.index();
         index.queue.stores_commit = index.stored_commit < index.hard.commit;
@@ -116,12 +118,13 @@ impl RaftStore {
         self.index().queue.is_ordered
     }
 
-    /// True if an order found no space. No further order is made until `sync_queued` has run.
+    /// True if a scheduled write has failed with `NoSpace`. No further write is scheduled until `sync_queued` has run.
     pub(crate) fn was_refused(&self) -> bool {
         self.index().queue.was_refused
     }
 
-    /// Orders the next write, if there is work and no open order. If it returns true, `write_ordered` must be called.
+    /// Schedules the queued work as the next WAL write, and returns true; `write_ordered` must then be called. Returns
+    /// false if there is no work, or if the previous write is still pending or has failed with `NoSpace`.
     pub(crate) fn order_write(&self) -> bool {
         let mut index = self.index();
         if index.queue.is_ordered || index.queue.was_refused {
@@ -140,7 +143,8 @@ impl RaftStore {
         true
     }
 
-    /// Executes the order, or waits for the thread that does. Any thread may call it.
+    /// Executes the WAL write that `order_write` has scheduled, or waits for the thread that is executing it. Any
+    /// thread may call this.
     pub(crate) fn write_ordered(&self) {
         let mut write = self.write.lock();
         *write = match std::mem::take(&mut *write) {
@@ -160,13 +164,13 @@ impl RaftStore {
         Ok(Outcome { written, has_more_to_free, disk_bytes: records.log.size_bytes() })
     }
 
-    /// Applies the result of the ordered write to the index, if the write has finished. Does not wait for a running
+    /// Applies the result of the scheduled write to the index, if the write has finished. Does not wait for a running
     /// write, because the writer thread sends `NodeInput::Written` again when it is done.
     pub(crate) fn learn_written(&self) -> Result<(), Error> {
         self.write.try_lock().map_or(Ok(()), |mut write| self.learn(&mut write))
     }
 
-    /// Waits for the order, and applies its result to the index.
+    /// Executes or waits for the scheduled WAL write, if there is one, and applies its result to the index.
     pub(crate) fn finish_order(&self) -> Result<(), Error> {
         self.write_ordered();
         self.learn(&mut self.write.lock())
@@ -205,7 +209,8 @@ impl RaftStore {
     pub(crate) fn sync_queued(&self) -> Result<(), Error> {
         self.finish_order()?;
 
-        // This also drops queued trims and the like. The next ticks queue them again.
+        // Taking the queue also drops its requests to trim, to free a file and to persist the commit index. Later ticks
+        // queue them again if they are needed.
         let queue = std::mem::take(&mut self.index().queue);
         if queue.was_refused && (queue.point.is_some() || self.records().log.is_cut()) {
             self.shed()?;

@@ -1,6 +1,6 @@
 //! Reads entries that have left the cache from the disk, for a follower that catches up.
 //!
-//! When raft asks for such entries, the store records an *order*: a pending read. An [`OldEntryReader`] executes it
+//! When raft asks for such entries, the store records a pending read (an *order*). An [`OldEntryReader`] executes it
 //! without the lock of the log, so a slow disk delays neither a heartbeat nor a write.
 //!
 //! The cache has the newest 16 MiB of the log. About 40 MiB of older entries may wait here, outside the memory budget.
@@ -14,24 +14,26 @@ use storage::{Error, Position};
 use super::{CACHED_BYTES, FRAME_BYTES, LogIndex, RaftStore, weight};
 use crate::records::{LOCATION, LogEntry, RaftRecord, decode_frame};
 
-/// One order reads at least this weight of entries, if the log has that many.
+/// One background read loads at least this weight of entries, if the log has that many.
 const BATCH_BYTES: u64 = FRAME_BYTES;
-/// The most weight of entries that may wait in memory to be sent.
+/// If the loaded but unsent entries exceed this weight, they are all dropped before the next batch is added.
 const WAITING_BYTES_MAX: u64 = 2 * CACHED_BYTES;
-/// The most open cursors. Each serves one follower that catches up, and continues without a search.
+/// The most WAL cursors that stay open. Each serves one follower that catches up, so that its next read needs no
+/// search.
 const CURSORS_MAX: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct ReadAhead {
     ready: BTreeMap<u64, LogEntry>,
-    /// The first index of each order that the node has yet to pass to the reader.
+    /// The first log index of each requested read that has not started yet.
     orders: BTreeSet<u64>,
-    /// The first index of each order that is being read.
+    /// The first log index of each running read.
     in_progress: BTreeSet<u64>,
 }
 
 impl LogIndex {
-    /// Takes about `max_bytes` of the loaded entries from `low` on. If none is loaded, it orders a read.
+    /// Removes and returns about `max_bytes` of the loaded entries in `low..high`. If the entry `low` is not loaded,
+    /// returns no entries and requests a background read.
     pub(super) fn take_read_entries(&mut self, low: u64, high: u64, max_bytes: u64) -> Vec<Entry> {
         let mut entries = Vec::new();
         let mut bytes = 0;
@@ -56,7 +58,7 @@ impl LogIndex {
 }
 
 impl RaftStore {
-    /// True for an entry of the log that has left the cache.
+    /// True if the log has an entry at index `at`, but the cache no longer does.
     pub(crate) fn is_only_on_disk(&self, at: u64) -> bool {
         let index = self.index();
         index.slot(at).is_some() && index.cached(at).is_none()
@@ -68,8 +70,8 @@ impl RaftStore {
         read_ahead.orders.contains(&at) || read_ahead.in_progress.contains(&at)
     }
 
-    /// The first index of the next pending read. Pass it to [`OldEntryReader::read`]. After a failed read it returns
-    /// `None`, and the next tick stops the member.
+    /// Marks the next pending read as running, and returns its first index; pass that to [`OldEntryReader::read`].
+    /// Returns `None` if no read is pending, or if a read has failed. After a failure, the next tick stops the member.
     pub(crate) fn next_order(&self) -> Option<u64> {
         let mut index = self.index();
         let first = index.read_ahead.orders.pop_first().filter(|_| index.failure.is_none())?;
@@ -99,7 +101,8 @@ impl OldEntryReader {
         self.cursors.clear();
     }
 
-    /// Blocks until a batch of entries from `first` on is in memory, or the log has dropped them.
+    /// Reads a batch of entries from index `first` on, and leaves them in the store for raft. Stops early at an entry
+    /// that the log no longer has. A read error is recorded in the store, and stops the member.
     pub(crate) fn read(&mut self, first: u64) {
         let batch = self.read_batch(first);
 

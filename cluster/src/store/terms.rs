@@ -1,4 +1,4 @@
-//! Where each term ended, in the log and in the part that this process has trimmed.
+//! Lists the last committed index of each term, in the log and in the part of it that this process has trimmed.
 //!
 //! A term has only one leader. So another member's list reveals whether a quorum has gone on without an entry that is
 //! committed on this member.
@@ -13,12 +13,12 @@ use crate::records::LogPoint;
 /// The number of terms that the list keeps.
 const TERMS_MAX: usize = 1024;
 
-/// The newest terms of one log, without a gap.
+/// The last committed index of each of a log's newest terms. No term between the first and the last is left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TermEnds {
     /// By term, the last index that is known to be committed.
     ends: BTreeMap<u64, u64>,
-    /// Always empty. Members of 0.9.0 expect it in the packet.
+    /// Always empty. It is serialized only because members that run 0.9.0 expect the field.
     first_frames: BTreeMap<u64, [u8; 16]>,
 }
 
