@@ -19,7 +19,8 @@ pub struct EtcdStanding {
     pub last: EntryId,
     /// etcd's `consistent_index`: the last entry that was applied to the member's database.
     pub applied_index: u64,
-    /// A defect of this member's data. With one, it supplies the migrated state only if no other member can.
+    /// Describes a defect of this member's etcd data; `None` if there is none. A member with a defect supplies the
+    /// migrated state only if no other member can.
     pub flaw: Option<String>,
     /// The members that have answered its last round of questions.
     pub reached: BTreeSet<MemberId>,

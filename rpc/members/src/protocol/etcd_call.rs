@@ -8,7 +8,8 @@ use super::PeerGreeting;
 /// The paths of etcd's Raft streams.
 pub(crate) const STREAM_PATHS: &str = "/raft/stream/{*stream}";
 
-/// The ids and URLs that etcd's headers name. `None` if an id is missing or malformed.
+/// Builds a greeting from the cluster id, member ids and peer URLs in the headers of etcd's stream request. Returns
+/// `None` if an id is missing or malformed.
 pub(crate) fn greeting(headers: &HeaderMap) -> Option<PeerGreeting> {
     let text = |name: &str| headers.get(name)?.to_str().ok();
     let id = |name: &str| u64::from_str_radix(text(name)?, 16).ok();

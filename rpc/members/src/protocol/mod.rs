@@ -1,6 +1,7 @@
 //! The protocol between members: one HTTP/2 request per question, with packets in both bodies.
 //!
-//! A request has a greeting and a question. Add new questions and answers at the end of their enums.
+//! A request has a greeting, which identifies the sender and its cluster, and a question, which selects the operation.
+//! Add new questions and answers at the end of their enums.
 
 mod adoption;
 pub(super) mod etcd_call;
@@ -34,7 +35,7 @@ pub(super) use self::reports::{BackupAnswer, BackupQuestion, StateAnswer, StateQ
 pub use self::reports::{ClusterReport, MemberCertificate, MemberCondition, MemberProfile, Renewal};
 use rpc_state::traffic::KeyTraffic;
 
-/// The path includes the version of the protocol.
+/// The HTTP path of all requests between members. It ends with the version of the protocol.
 pub(super) const PATH: &str = "/sternpost/member/1";
 /// The content type of all requests and answers. Requiring it keeps web pages from calling a member, because a browser
 /// does not let a page send this type to another origin.
@@ -57,13 +58,14 @@ pub enum PeerQuestion {
     TimeToLive(LeaseId),
     /// Asks which user a simple token belongs to.
     Token(String),
-    /// The hash of the keys at a revision.
+    /// Asks for the receiver's `HashKV` hash at this revision.
     Hash(i64),
     /// Asks the receiver to erase forgotten versions from its files.
     Erase,
     /// Obsolete. The variant stays so that the later questions keep their numbers.
     Probe,
-    /// The receiver cannot call the sender, and is to send raft's messages in the answer, as `PeerAnswer::Messages`.
+    /// Sent by a member that the receiver cannot dial. Asks the receiver to stream its Raft messages of this lane in
+    /// the response, as `PeerAnswer::Messages`.
     Collect(Lane),
     /// Asks for hashes of the receiver's state at a log position, to detect a member whose state differs.
     Compare(StateQuestion),
@@ -71,11 +73,11 @@ pub enum PeerQuestion {
     RenewFor(Caller, LeaseId),
     /// Simple tokens that the sender has issued or seen in use.
     Tokens(Vec<(String, Caller)>),
-    /// The size of a snapshot, before it is fetched.
+    /// Asks for the size of the receiver's snapshot, so that the sender can check its free space before it fetches one.
     StateBytes,
-    /// The last position that the receiver has applied.
+    /// Asks for the last Raft log index that the receiver has applied.
     Applied,
-    /// How much of etcd's log the receiver has, while the members migrate etcd's directories.
+    /// Asks how much of etcd's Raft log the receiver has, during an in-place migration from etcd.
     Adoption,
     /// Asks for a membership change on behalf of a sender that is not a member.
     Rejoin(RejoinQuestion),
@@ -89,21 +91,25 @@ pub enum PeerQuestion {
     Leave(MemberId),
     /// Asks for the last committed index of each recent Raft term in the receiver's log.
     Terms,
-    /// The requests and watches that the receiver serves, with the rate of conflicts beside each row.
+    /// Asks for the receiver's statistics of requests and watches, with the rate of conflicts beside each row.
     TrafficAndConflicts,
-    /// Measures a round trip, and asks for the receiver's `ProbeReport`, health and incarnation.
+    /// The periodic probe, which also measures the round trip. Asks for the receiver's `ProbeReport`, health and
+    /// incarnation (the random id of its process).
     Health,
-    /// Like `RenewFor`, but the receiver also catches up, and returns its revision.
+    /// Like `RenewFor`, but the receiver first applies all acknowledged writes, and also returns its revision.
     RenewWithRevision(Caller, LeaseId),
     /// Like `Applied`. An answer also proves that the receiver's release can apply a bump of the revision.
     MayBump,
-    /// The receiver cannot call the sender, and is to send its questions in the answer, as `PeerAnswer::Question`.
+    /// Sent by a member that the receiver cannot dial. Asks the receiver to stream its own questions in the response,
+    /// as `PeerAnswer::Question`.
     CollectQuestions,
-    /// Delivers the answer, as a packet, to the collected question with this number.
+    /// Delivers the encoded answer to the `PeerAnswer::Question` with this number, which the sender has received
+    /// through `CollectQuestions`.
     Reply(u64, Bytes),
     /// Asks for the receiver's `MemberProfile`: its certificates, data limit and shared flags.
     Profile,
-    /// Whether the receiver has no data, and has never had a leader beside another member. Any caller may ask.
+    /// Asks whether the receiver is still bootstrapping: it has no data, and has never had a leader together with
+    /// another member. Any caller may ask.
     IsFounding,
 }
 
@@ -119,7 +125,7 @@ pub enum Lane {
 #[derive(Serialize, Deserialize)]
 pub enum PeerAnswer {
     Refused(PeerRefusal),
-    /// Ask again, or ask another member.
+    /// The receiver cannot answer now, or was not reached. The asker may retry, or ask another member.
     NotNow,
     Members(ClusterReport),
     Point(LogPoint),
@@ -129,7 +135,7 @@ pub enum PeerAnswer {
     Seconds(Option<i64>),
     Caller(Option<Caller>),
     Hash(KeysHash),
-    /// The files that were not erased, each with the reason.
+    /// Answers `Erase`. Lists the files and folders that may still hold forgotten versions, each with the reason.
     Erased(Vec<String>),
     /// Obsolete. The variant stays so that the later answers keep their numbers.
     Probed(ProbeReport),
@@ -163,7 +169,8 @@ pub struct ProbeReport {
     /// The wall clock of the answering machine.
     pub(super) wall_ms: u64,
     pub(super) committed: u64,
-    /// Why the answering member cannot call the asking one.
+    /// Why the answering member's last probe of the asking member failed; `None` if no probe has failed since the last
+    /// success.
     pub(super) cannot_call: Option<String>,
     /// False if a quorum cannot call the answering member.
     pub(super) is_callable: bool,
@@ -203,7 +210,7 @@ impl PeerRequest {
     }
 }
 
-/// The packets of a body.
+/// Decodes an HTTP request or response body into packets, the serialized values of this protocol.
 pub struct PacketStream {
     body: BodyDataStream,
     reader: PacketReader,

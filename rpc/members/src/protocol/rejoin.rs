@@ -1,5 +1,7 @@
 //! The messages that `resize`, and servers without a member entry, exchange with members. Add new questions and answers
 //! at the end of their enums.
+//!
+//! A server without a member entry is one that waits to join a cluster with `--rejoin`.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +9,11 @@ use cluster::MemberTable;
 use serde::{Deserialize, Serialize};
 use storage::MemberId;
 
-/// A request to the leader of one cluster. The sender is not a member.
+/// A request for a membership change, sent to the leader of one cluster. The sender is not a member.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RejoinQuestion {
-    /// The id of the intended cluster. The leader's address may have passed to a member of another cluster.
+    /// The id of the cluster to change. It is sent because the leader's address may have passed to a member of another
+    /// cluster.
     pub(crate) cluster: u64,
     pub(crate) change: EntryChange,
 }
@@ -29,7 +32,7 @@ pub(crate) enum EntryChange {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum RejoinAnswer {
-    /// The answer to `PeerQuestion::Members` from a server that has no member entry.
+    /// The answer to `PeerQuestion::Members` from a server that is not a member of any cluster yet.
     Vacant(Vacancy),
     Changed(ChangedCluster),
     /// The change is refused for now, with a one-line reason.
@@ -38,7 +41,7 @@ pub enum RejoinAnswer {
     Forbidden(String),
 }
 
-/// The cluster after a change.
+/// The table of members after a membership change, as the leader returns it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ChangedCluster {
     pub(crate) table: MemberTable,
@@ -54,6 +57,7 @@ pub struct Vacancy {
     pub(crate) initial_cluster: BTreeMap<String, Vec<String>>,
     /// The random number from which its member id is derived.
     pub(crate) seed: u64,
-    /// Why it takes no part in bootstrapping a cluster.
+    /// Why this server must not be an initial member of a new cluster, such as old data in its directory. `None` if it
+    /// may be one.
     pub(crate) objection: Option<String>,
 }

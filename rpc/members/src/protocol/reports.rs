@@ -16,7 +16,7 @@ pub struct ClusterReport {
     pub(crate) table: MemberTable,
 }
 
-/// What a member says of itself.
+/// A member's release, revision, size and health, as it reports them to another member.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct MemberCondition {
     pub version: String,
@@ -24,7 +24,8 @@ pub struct MemberCondition {
     pub revision: i64,
     pub used_bytes: u64,
     pub has_leader: bool,
-    /// Why the member is out of service or refuses puts, and what the operator should do.
+    /// Why the member is out of service or refuses puts, and what the operator should do. `None` if it has no such
+    /// problem.
     pub trouble: Option<String>,
 }
 
@@ -35,7 +36,7 @@ pub struct MemberProfile {
     pub certificates: Vec<MemberCertificate>,
     /// What is wrong with its TLS files, apart from an expiry.
     pub tls_problems: Vec<String>,
-    /// The most data that its quota and its volume allow.
+    /// The largest size that the member's data may reach, given its quota and its volume.
     pub limit_bytes: u64,
     /// The flags in which all members must agree, with their values.
     pub shared_flags: BTreeMap<String, String>,
@@ -62,7 +63,8 @@ pub struct Renewal {
 /// Names the part of the replicated state that the members compare in one round of their consistency check.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StateQuestion {
-    /// The log position at which the previous round compared the state.
+    /// The log position after which changes are hashed, up to `position`. It is usually the `position` of the previous
+    /// round.
     pub(crate) since: Position,
     pub(crate) position: Position,
     pub(crate) first_key: Key,
@@ -79,9 +81,9 @@ pub struct StateAnswer {
 
 #[derive(Clone, Serialize, Deserialize)]
 pub enum BackupQuestion {
-    /// The sender and its report. The answer is the receiver's report.
+    /// Carries the sender's member id and backup status. The answer is the receiver's backup status.
     Report(MemberId, BackupReport),
-    /// Upload at once; with `full`, a full snapshot too.
+    /// Asks the receiver to upload its pending changes to the backup now; with `full`, a full snapshot too.
     Now { full: bool },
 }
 

@@ -32,7 +32,7 @@ use crate::transport::peers::Peers;
 use rpc_auth::Tokens;
 use rpc_state::metrics::Role;
 
-/// A member's directory between its lock and the start of Raft.
+/// A member's data directory that is locked and has its Raft log open, but on which Raft has not started yet.
 pub(super) struct LockedMember {
     pub(crate) records: OpenRecords,
     clock: Arc<ClusterClock>,
@@ -77,8 +77,8 @@ pub(crate) fn lock(
 
     let mut records = OpenRecords::open_beside_corruption(directory, defect.filter(|defect| !defect.needs_new_id()))?;
     check_owner(&records, settings)?;
-    // A member that awaits a resync had a state that differed from the quorum's. Keep the metric for that set; the
-    // first comparison of states after the resync clears it.
+    // A member that awaits a resync (a snapshot that replaces its data) had a state that differed from the quorum's.
+    // Keep reporting that difference in the metric, until the first comparison of states after the resync.
     let was_outvoted = records.store.awaits_state();
     metrics.peers.set_differs(was_outvoted);
     if records.directory.is_member() {
@@ -157,7 +157,8 @@ pub(crate) fn serve(
     Ok(member)
 }
 
-/// Refuses the directory of another member. Two processes with one id would vote twice.
+/// Fails if the flags describe another member than the one that owns the directory, because two processes with one
+/// member id would vote twice. `--force-new-cluster` skips the check.
 fn check_owner(records: &OpenRecords, settings: &MemberSettings) -> Result<(), StartError> {
     let table = records.store.table();
     let id = records.own.from;
@@ -179,7 +180,7 @@ fn check_owner(records: &OpenRecords, settings: &MemberSettings) -> Result<(), S
     Ok(())
 }
 
-/// Checks everything about serving the peer URLs that does not need the directory.
+/// Checks the peer TLS settings, and that the peer ports can be bound. Does not touch the data directory.
 fn check_peer_urls(settings: &MemberSettings) -> Result<(), StartError> {
     if let Some(tls) = &settings.tls {
         tls.check().map_err(StartError::Refused)?;

@@ -32,7 +32,7 @@ impl NewEntries {
                 // If the folder cannot be listed, no entry in it counts as new.
                 Err(_) => continue,
             };
-            // Some file systems ignore the case.
+            // Compare names case-insensitively, as some file systems do, so that no existing file counts as new.
             let is_missing = |entry: &Entry| !names.iter().any(|name| name.eq_ignore_ascii_case(entry.name()));
             let entries = PREPARED.into_iter().chain([Entry::Fixtures]);
             missing.extend(entries.filter(is_missing).map(|entry| entry.path(folder)));
@@ -40,8 +40,8 @@ impl NewEntries {
         NewEntries { data_dir: data_dir.to_owned(), missing }
     }
 
-    /// Removes the new entries. Does nothing if the directory is in use, or has got data meanwhile: a start may wait
-    /// for hours, while an operator puts a store back.
+    /// Removes the files and folders that this start has created. Does nothing if the directory is in use, or has got
+    /// data meanwhile: a start may wait for hours, while an operator puts a store back.
     pub(super) fn remove(self, fs: &dyn FileSystem) {
         let dir = locate(fs, &self.data_dir);
         let has_no_data = || inspect(fs, &self.data_dir).contents == Contents::Creating;

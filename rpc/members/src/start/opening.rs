@@ -32,9 +32,10 @@ pub struct Opening {
     pub tokens: TokenSettings,
     pub state: Arc<ServerState>,
     pub progress: StartProgress,
-    /// Hashes the keys at a revision. Blocks.
+    /// Computes the `HashKV` hash of a keyspace at a revision, when another member asks for it. Blocks.
     pub hash: fn(&Keyspace, i64) -> Option<KeysHash>,
-    /// Set if a single node becomes a member within this process.
+    /// The peer URLs and auth tokens that the new member takes over when a running single node becomes a member within
+    /// this process. `None` for any other start.
     pub inheritance: Option<Inheritance>,
 }
 
@@ -69,8 +70,9 @@ impl Opening {
             rearm_force(&self.dir)?;
         }
         if new == Some(Layout::Nested) {
-            // Store the name and peer URLs for later starts, because some installers of etcd pass the `--initial-`
-            // flags only while the directory is empty.
+            // The nested layout keeps the files in `member/`, as a replacement for etcd. Store the name and peer URLs
+            // for later starts, because some installers of etcd pass the `--initial-` flags only while the directory is
+            // empty.
             StoredRow::of(&row).write_if_chosen(&self.dir)?;
         }
         let row = match stored {

@@ -57,7 +57,8 @@ pub(super) fn check_once(settings: &MemberSettings, records: &OpenRecords, dir: 
     Ok(())
 }
 
-/// Writes the marker, so that later starts skip the check and its DNS lookups. Blocks. A failure is only logged.
+/// Writes the file `peers-checked`, so that later starts skip the certificate check and its DNS lookups. Blocks. A
+/// failure is only logged.
 pub(super) fn mark_checked(dir: &Path) {
     if matches!(MARKER.read(dir), Ok(Some(text)) if !text.is_empty()) {
         return;
@@ -74,7 +75,8 @@ pub(super) fn write_marker(fs: &dyn FileSystem, dir: &Path) -> Result<(), Error>
     write_atomic(fs, &path, SETTLED.as_bytes()).map_err(|error| Error::io(format!("write {}", path.display()), &error))
 }
 
-/// True if this machine has the host's address, which is false behind a NAT. Blocks, and sends nothing.
+/// True if `host` resolves to an address of this machine. False for the public address of a NAT. Blocks. It only binds
+/// a UDP socket, and sends nothing to `host`.
 fn is_this_machine(host: &str) -> bool {
     UdpSocket::bind((host, 0)).is_ok()
 }

@@ -1,4 +1,6 @@
 //! How far a start has come, for probes, early calls and the supervisor.
+//!
+//! The probes are health probes, and the early calls are client requests that arrive before the server serves.
 
 use std::fmt;
 use std::sync::Arc;
@@ -51,15 +53,16 @@ impl fmt::Display for StartStage {
     }
 }
 
-/// What a start knows so far.
+/// The current stage of a start, and whether the server has peers.
 #[derive(Clone, Debug, Default)]
 pub struct StartReport {
     pub stage: StartStage,
-    /// True if clients have other members to turn to. It is a guess until the start has read the members.
+    /// True if the cluster has other members, which clients can use instead. It is a guess until the start has read the
+    /// table of members.
     pub has_peers: bool,
 }
 
-/// The report of one start; clones share it.
+/// A handle that updates and watches the `StartReport` of one start. Clones share the report.
 #[derive(Clone, Debug, Default)]
 pub struct StartProgress(Arc<watch::Sender<StartReport>>);
 

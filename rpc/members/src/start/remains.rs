@@ -67,7 +67,8 @@ pub(crate) async fn report_diverged(fs: Arc<dyn FileSystem>, dir: PathBuf, metri
     }
 }
 
-/// Deletes the folders in `replaced/`, oldest first, each when `await_end` allows it. Ends when all have been handled.
+/// Deletes the folders in `replaced/`, oldest first. Each waits until the cluster is healthy, and it is a week old or
+/// puts need its space. Ends when all have been handled.
 pub(crate) async fn expire_remains(fs: Arc<dyn FileSystem>, member: Arc<Membership>) {
     let of_listing = Arc::clone(&fs);
     let dir = member.dir.clone();
@@ -95,8 +96,9 @@ pub(crate) async fn expire_remains(fs: Arc<dyn FileSystem>, member: Arc<Membersh
 /// space. In both cases the cluster must be healthy.
 async fn await_end(member: &Membership, files: &ReplacedFiles) -> &'static str {
     loop {
-        // A member publishes itself in the table of members only after its state was compared with the others'. Before
-        // that it has no clients, so offering the space makes no put wait, although the files may not go yet.
+        // A member publishes its name in the table of members only after its state was compared with the others'. Until
+        // then the files must stay. `offer_space` may still announce their space as reclaimable, because the member has
+        // no clients yet, so no put can wait for that space.
         let is_published = member.peers.own.is_published_in(&member.view().table);
         let is_corrupt = member.keyspace.status().alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt);
         let may_go = is_published && !is_corrupt && member.with_health_table(|table| table.do_others_serve());

@@ -1,4 +1,6 @@
 //! What a member with a defect tells the process that replaces it, and which failures lead to such a restart.
+//!
+//! The member restarts itself, so the process that replaces it is its own next one.
 
 use std::path::Path;
 use std::time::Duration;
@@ -19,7 +21,8 @@ use crate::start_error::StartError;
 const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(30);
 const REPLACEMENT_PAUSE_MAX: Duration = Duration::from_secs(300);
 
-/// Why a member has restarted itself. It reaches the new process in an environment variable.
+/// The note that a member leaves for its next process when it restarts itself to repair a defect. It is passed in an
+/// environment variable.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RestartOrder {
     pub defect: Defect,
@@ -28,7 +31,7 @@ pub struct RestartOrder {
     /// True if the directory may have writes that its cluster lacks.
     #[serde(default)]
     pub has_diverged: bool,
-    /// The restarts in a row, this one included.
+    /// The number of consecutive self-restarts, this one included.
     pub restarts: u32,
     /// The peer URLs that other members gave as their own when they called. They may be newer than those in this
     /// member's table of members.
@@ -42,13 +45,13 @@ impl RestartOrder {
         RestartOrder { defect, reason: reason.to_string(), has_diverged: false, restarts: 1, heard_urls: Vec::new() }
     }
 
-    /// Reads the order from this process's environment. Returns `None` unless this process is the restart of a member
-    /// with a defect.
+    /// Reads the `RestartOrder` from this process's environment. Returns `None` unless this process is the restart of a
+    /// member with a defect.
     pub fn of_this_process() -> Option<RestartOrder> {
         serde_json::from_str(&std::env::var(RestartOrder::VARIABLE).ok()?).ok()
     }
 
-    /// The value of [`RestartOrder::VARIABLE`].
+    /// Serializes `self` as JSON, for the environment variable [`RestartOrder::VARIABLE`].
     pub fn text(&self) -> String {
         serde_json::json!(self).to_string()
     }
@@ -66,7 +69,8 @@ impl RestartOrder {
 
 impl NodeFlags {
     /// Decides whether a restart can repair `end`, the error that ended a start or the running `node`. Returns the
-    /// order for the new process, or `None` if no restart helps. A repair under a new member id needs `--rejoin`.
+    /// `RestartOrder` to pass to the new process, or `None` if no restart helps. A repair under a new member id needs
+    /// `--rejoin`.
     pub fn remedy(&self, dir: &Path, end: &StartError, node: Option<&Node>) -> Option<RestartOrder> {
         let member = node.and_then(|node| if let Node::Member(member) = node { Some(member) } else { None });
         let has_others = member.is_some_and(|member| !member.others().is_empty());
@@ -92,7 +96,8 @@ impl NodeFlags {
 
         let can_replace =
             || self.member.as_ref().is_ok_and(|settings| settings.start_flags().can_replace(&inspect(&RealFs, dir)));
-        // With `--force-new-cluster`, the operator says that no other member can send a snapshot.
+        // With an unused `--force-new-cluster`, the operator says that no other member can send a snapshot. A restart
+        // then cannot repair a corrupt database file.
         let is_forced = || {
             self.member.as_ref().is_ok_and(|settings| settings.force_new_cluster)
                 && MarkerFile(Entry::Forced).read(dir) == Ok(None)

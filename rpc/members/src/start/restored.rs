@@ -42,8 +42,9 @@ impl MemberEntry {
         Ok(MemberEntry { cluster: cluster_id(table.voters()), id: initial_member_id(listed, token), table })
     }
 
-    /// Makes `dir` this member's, and returns the ids of cluster and member. An import or a restore must have filled
-    /// the directory, and nothing may have opened it since. Errors: `Io`, `Corrupt`, `NoSpace`.
+    /// Turns `dir` into this member's data directory, and returns the cluster id and the member id. An import or a
+    /// restore must have filled the directory, and nothing may have opened it since. Errors: `Io`, `Corrupt`,
+    /// `NoSpace`.
     pub fn take(&self, dir: &Path, options: Options, environment: &Environment) -> Result<(u64, MemberId), Error> {
         self.take_recovered(dir, None, options, environment)
     }

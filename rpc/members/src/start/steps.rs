@@ -42,9 +42,9 @@ const FORCE_WITHOUT_STATE: &str = "--force-new-cluster needs this member's state
                                    or older than the log; use another survivor or a folder in diverged/, or start \
                                    without the flag to fetch the state";
 
-/// The backup, as a start uses it. The methods block.
+/// The operations on the backup bucket that a start needs. The methods block.
 pub trait BackupSource {
-    /// `--restore-if-missing`.
+    /// True if `--restore-if-missing` is set.
     fn restores(&self) -> bool;
 
     /// Fills the directory from the backup, if there is one.
@@ -55,9 +55,9 @@ pub trait BackupSource {
     fn bootstrap_refusal(&self, dir: &Path) -> Option<String>;
 }
 
-/// etcd's files, as a start uses them. The methods block.
+/// The operations on etcd's data directory that a start needs for an in-place migration. The methods block.
 pub trait EtcdSource {
-    /// `--adopt-etcd-data`.
+    /// True if `--adopt-etcd-data` is set, on the command line or in the environment.
     fn is_wanted(&self) -> bool;
 
     /// True if the user has given `--adopt-etcd-data` on the command line, and so says that there is data. The
@@ -74,7 +74,8 @@ pub trait EtcdSource {
     fn database_missing(&self, dir: &Path) -> StartError;
 }
 
-/// One start of a single node or a member.
+/// The state of one server start, from the first inspection of the data directory until a single node or a member
+/// serves.
 pub struct Start<'a> {
     /// The value of `--data-dir`. Our files are in it or in its `member/`; `opening.dir` is set to the right folder
     /// before each step.
@@ -84,7 +85,8 @@ pub struct Start<'a> {
     adoption: &'a dyn EtcdSource,
     backup: Option<&'a dyn BackupSource>,
     facts: StartFacts,
-    /// The error message if the step `CheckFormerStore` has found a backup or remains of an earlier store.
+    /// The message with which the start refuses to begin an empty store. `None` unless the step `CheckFormerStore` has
+    /// found a backup or leftover files of an earlier store.
     former_store_refusal: Option<String>,
     /// The locked directory and its Raft log, once the step `OpenWal` has run.
     locked: Option<LockedMember>,
@@ -243,8 +245,9 @@ impl<'a> Start<'a> {
             }
             StartStep::Prepare(LogStep::CheckForce) => self.facts.may_force = !is_force_spent(dir)?,
             StartStep::Prepare(step) => {
-                // Check before these steps, which begin an empty store. Members that have migrated from etcd may refuse
-                // this one during the step, and the check's warning about missing etcd data then explains why.
+                // These two steps begin an empty store, so check for missing etcd data before they run. Members that
+                // have migrated from etcd may refuse this one during the step, and the check's warning then explains
+                // why.
                 let member_entry = self.flags.member.as_ref().ok().and_then(|settings| settings.member_entry.as_ref());
                 if step == LogStep::Bootstrap
                     || (step == LogStep::TakeMemberEntry && member_entry.is_some_and(MemberEntry::is_in_new_cluster))

@@ -30,7 +30,7 @@ struct ClockReading {
     wall_ms: u64,
     /// The local monotonic time at which the reading arrived. The network delay makes a reading late, never early.
     at: Duration,
-    /// False if that delay is long or unknown.
+    /// True if the reading arrived with a short network delay; false if the delay is long or unknown.
     is_prompt: bool,
 }
 
@@ -67,7 +67,7 @@ impl ClusterClock {
         self.readings.lock().retain(|id, _| is_member(*id));
     }
 
-    /// The clock of this machine.
+    /// Returns this machine's own wall-clock time, not the cluster's median.
     pub(crate) fn own_wall_ms(&self) -> u64 {
         self.own.wall_ms()
     }

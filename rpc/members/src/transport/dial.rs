@@ -24,7 +24,7 @@ use crate::protocol::{
 };
 use crate::settings::{MemberSettings, PeerTrust};
 
-/// A connection of any kind.
+/// A byte stream to a peer: TCP, TLS or a Unix socket.
 pub(super) trait PeerSocket: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> PeerSocket for S {}
@@ -50,7 +50,8 @@ impl PeerAddress {
         Ok(PeerAddress { url: url.to_owned(), authority, trust: trust.clone(), timeout_unit })
     }
 
-    /// The URI always has the scheme `http`: `connect` does the TLS, and the HTTP libraries see a plain connection.
+    /// Builds the URI for requests to this peer. Its scheme is always `http`: `connect` does the TLS, and the HTTP
+    /// libraries see a plain connection.
     pub(super) fn request_uri(&self) -> Uri {
         let uri = Uri::builder().scheme(Scheme::HTTP).authority(self.authority.clone()).path_and_query(PATH);
         uri.build().expect("each part is valid")
@@ -59,7 +60,8 @@ impl PeerAddress {
     pub(super) fn ping_timeout(&self, lane: Lane) -> Duration {
         match lane {
             Lane::Signals => 2 * self.timeout_unit,
-            // The ping waits behind the entries, and a slow link is not a dead one.
+            // Allow much longer here: an HTTP/2 ping queues behind the Raft entries, and a slow link must not count as
+            // dead.
             Lane::Entries => 60 * self.timeout_unit,
         }
     }
@@ -125,7 +127,7 @@ pub async fn ask(
     Ok((rest.next(LARGE_BYTES).await?, rest))
 }
 
-/// Sends a question, and returns when the answer begins.
+/// Sends a question, and returns the stream of answer packets as soon as the response headers have arrived.
 pub(super) async fn call(
     channel: Channel,
     greeting: PeerGreeting,

@@ -10,7 +10,7 @@ pub enum DialError {
          (--peer-cert-file) or expects https; see its log"
     )]
     ClosedUnanswered,
-    /// Another program answers.
+    /// The response lacks the content type of this protocol, so another program, such as etcd, serves the URL.
     #[error("it is no peer URL of a Sternpost; etcd and Sternpost cannot share a cluster")]
     UnknownProtocol,
     #[error("no answer in time")]

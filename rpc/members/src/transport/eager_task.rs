@@ -30,7 +30,8 @@ pub(super) struct EagerTask {
 pub(super) struct EagerHandle(Weak<EagerTask>);
 
 impl EagerTask {
-    /// Creates the slot for a task, which `drive` starts. The task's sockets and timers belong to `runtime`.
+    /// Creates an `EagerTask` without a future; `drive` supplies one. The task's sockets and timers belong to
+    /// `runtime`.
     pub(super) fn new(runtime: Handle) -> Arc<EagerTask> {
         let turn = Arc::new(PollCycle::default());
         Arc::new(EagerTask { running: Mutex::default(), waker: Waker::from(Arc::clone(&turn)), turn, runtime })
@@ -40,7 +41,8 @@ impl EagerTask {
         EagerHandle(Arc::downgrade(self))
     }
 
-    /// Begins the task, and polls it whenever anything but `EagerHandle::run_after` wakes it.
+    /// Installs `work` as the task's future, and polls it whenever anything but `EagerHandle::run_after` wakes it.
+    /// Never returns, even after `work` has ended.
     pub(super) async fn drive(&self, work: impl Future<Output = ()> + Send + 'static) -> Infallible {
         *self.running.lock() = Some(work.boxed());
         poll_fn(|task| {

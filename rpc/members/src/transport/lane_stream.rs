@@ -1,4 +1,6 @@
 //! The endless request that transports one lane of Raft's messages. It uses `h2` directly, without tonic and hyper.
+//!
+//! A lane is one of the two connections to a member: one for small signals such as heartbeats, and one for entries.
 
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};

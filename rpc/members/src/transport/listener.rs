@@ -24,7 +24,7 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Answers `request`, and returns the response body, which consists of packets.
     fn handle(self: Arc<Self>, request: PeerRequest) -> impl Future<Output = Body> + Send;
 
-    /// Reports a call from a running etcd, which is then refused with 404. May block.
+    /// Notifies the handler that a running etcd has called. The listener then answers that call with 404. May block.
     fn hear_etcd(&self, _caller: &PeerGreeting) {}
 }
 

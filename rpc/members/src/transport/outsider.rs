@@ -19,7 +19,8 @@ use crate::settings::{MemberSettings, PeerTrust};
 const QUESTION_ELECTIONS: u32 = 3;
 const CHANGE_ELECTIONS: u32 = 10;
 
-/// Asks members. It connects anew for each question, so that it uses a name's current address. Errors are one line.
+/// A client of the peer protocol for a caller that is not a member. It connects anew for each question, so that it uses
+/// a host name's current address. Errors are one line.
 #[derive(Clone, Copy)]
 pub(crate) struct Outsider<'a> {
     pub(crate) trust: &'a PeerTrust,
@@ -48,7 +49,8 @@ pub(crate) enum Occupant {
 }
 
 impl ClusterReport {
-    /// One report per cluster: its newest table, and a leader if any member knows one.
+    /// Merges the reports of `occupants` into one per cluster id, with the newest table of members, and a leader if any
+    /// member knows one.
     pub(crate) fn merge<'a>(occupants: impl IntoIterator<Item = &'a Occupant>) -> Vec<ClusterReport> {
         let mut clusters = Vec::<ClusterReport>::new();
         for occupant in occupants {
@@ -79,7 +81,7 @@ impl<'a> Outsider<'a> {
         Outsider { trust: &settings.trust, election: settings.election, token: Some(&settings.token), login: None }
     }
 
-    /// Asks who is at the peer URLs of one server.
+    /// Asks the server at `urls` whether it is a member, and of which cluster, or still waits to join one.
     pub(crate) async fn ask_who_is_at(self, urls: &[String]) -> Result<Occupant, String> {
         self.ask_who_is_at_as(PeerGreeting::default(), urls).await
     }
@@ -94,7 +96,7 @@ impl<'a> Outsider<'a> {
         }
     }
 
-    /// Asks the leader for a change.
+    /// Asks the leader of `cluster` for the membership change `change`, and returns the new table of members.
     pub(crate) async fn change(
         self,
         cluster: &ClusterReport,

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use super::dial;
 use crate::settings::PeerTrust;
 
-/// Only etcd answers with this header.
+/// A response header that only etcd sends, so it identifies an etcd.
 const CLUSTER_HEADER: &str = "x-etcd-cluster-id:";
 const HEAD_BYTES_MAX: u64 = 4096;
 
@@ -52,7 +52,8 @@ async fn call(url: &str, trust: &PeerTrust, limit: Duration) -> io::Result<PeerP
     }
 
     let asked = match trust.shake_hands(dial::host(&uri), stream, b"http/1.1").await {
-        // etcd checks a caller's names and revocation after the handshake, and then only closes the connection.
+        // etcd checks the caller's certificate for its names and revocation after the handshake, and then only closes
+        // the connection. So treat a closed connection as a refused certificate.
         Ok(stream) => ask_for_members(stream, authority).await.map_err(|error| match error.kind() {
             ErrorKind::InvalidData => error,
             _ => io::Error::other("it hangs up after the handshake; unless it is stopping, it refuses this member"),

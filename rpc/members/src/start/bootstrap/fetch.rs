@@ -33,7 +33,8 @@ fn pause_after(failures: u32, election: Duration) -> Duration {
 }
 
 impl Bootstrap<'_> {
-    /// Fetches a snapshot for a directory that is a member's already.
+    /// Fetches a snapshot for an existing member that is too far behind, or whose data is defective. If no member sends
+    /// one, it still returns `Ok` provided that the member can start from its own files.
     pub(super) fn catch_up(&self, order: &RestartOrder) -> Result<(), StartError> {
         if order.defect != Defect::Behind {
             warn!("{}; this member fetches a snapshot, and keeps its files until that has arrived", order.reason);
@@ -72,7 +73,8 @@ impl Bootstrap<'_> {
             self.progress.enter(StartStage::Inquiring);
             self.survey(&mut known, heard_urls)?;
             let mut sources = self.inquiry().others(&known.table);
-            // Ask the leader first, because only the leader can keep the log during the transfer.
+            // Ask the leader first, because only the leader can hold back the compaction of the Raft log during the
+            // transfer.
             sources.sort_by_key(|source| Some(source.id) != known.leader);
             let mut reasons = Vec::new();
             for source in &sources {
@@ -130,7 +132,8 @@ impl Bootstrap<'_> {
         Ok(())
     }
 
-    /// Fetches a snapshot from one URL. `from` is the source's name for log lines.
+    /// Fetches and installs a snapshot from one URL. `from` is the source's name for log lines. The inner error means
+    /// that another source may be tried; the outer error ends the start.
     fn fetch_from(&self, source: &PeerAddress, from: &str) -> Result<OfOneUrl<()>, StartError> {
         if let Some(lack) = self.lack_of_space(source)? {
             return Ok(Err(lack.into()));
@@ -171,7 +174,8 @@ impl Bootstrap<'_> {
     /// files are deleted. Checking first avoids a transfer that fails at its end.
     fn lack_of_space(&self, source: &PeerAddress) -> Result<Option<String>, StartError> {
         let reply = self.inquiry().ask(source, &PeerQuestion::StateBytes, self.settings.election)?;
-        // If the member does not answer, the caller's next question reports that.
+        // If `source` does not tell the size, skip the check. `fetch_from` notices a failing source at its next
+        // question.
         let Ok(PeerReply { first: PeerAnswer::StateBytes(needed), .. }) = reply else { return Ok(None) };
         let directory = &self.records.directory;
         if directory.room_to_receive()? < needed {

@@ -59,16 +59,17 @@ impl Bootstrap<'_> {
             settings.initial_cluster.values().map(|urls| (settings.initial_member_id(urls), urls.clone()));
         let table = MemberTable::founding(initial_members);
         self.records.own.cluster = cluster_id(table.voters());
-        // Use the URLs as the list spells them, because the others derive this member's id from the list.
+        // Use the URLs as `--initial-cluster` spells them, because the others derive this member's id from that flag.
         self.records.own.from = settings.initial_member_id(listed_urls(settings)?);
         let mut is_running = false;
         let mut is_led = false;
         let mut strays = Vec::new();
         for other in self.inquiry().others(&table) {
-            // A member that does not answer may start later.
+            // A failed call is no error here, because that member may start later.
             let reply = self.inquiry().ask(&other, &PeerQuestion::Members, settings.election)?;
             if let Ok(PeerReply { first: PeerAnswer::Refused(PeerRefusal::OtherCluster), .. }) = reply {
-                // Ignore an initial member with other flags if it has no data, and the rest still form a quorum.
+                // This initial member has another cluster id, because its flags differ. Go on with a warning only if it
+                // has no data, and the remaining members still form a quorum.
                 strays.push(other.id);
                 if !table.majority(|id| !strays.contains(&id)) || !self.inquiry().is_founding_at(&other.url) {
                     return Err(self.other_cluster(&table, &other));

@@ -71,7 +71,8 @@ pub(crate) fn refuse_if_quorum_answers(
     let mut answering = BTreeSet::new();
     let mut table = own_table.clone();
     let mut asked = BTreeSet::new();
-    // An answer may name members that this one has not heard of.
+    // Repeat until every URL of the newest table was asked, because an answer may name members that this one has not
+    // heard of.
     while let Some(other) = inquiry.others(&table).into_iter().find(|other| asked.insert(other.url.clone())) {
         let Ok(report) = inquiry.report_of(&other)? else { continue };
         answering.insert(other.id);
@@ -92,7 +93,8 @@ pub(crate) fn refuse_if_quorum_answers(
     )))
 }
 
-/// Records that a force has begun, and ends the backup's timeline. Call this before the other members are removed.
+/// Records in the file `forced` that `--force-new-cluster` has begun. Also leaves the backup's current timeline, so
+/// that the forced store does not continue the old one's backup. Call this before the other members are removed.
 pub(crate) fn begin_force(dir: &Path) -> Result<(), StartError> {
     rpc_state::backup::timeline_file::leave_timeline(dir)?;
     Ok(MarkerFile(Entry::Forced).write(dir, BEGUN)?)
@@ -125,8 +127,9 @@ fn append_id(path: &Path) {
     }
 }
 
-/// Applies `--force-new-cluster` if the directory was `found` to be a single node's. For any other directory it only
-/// spends the flag: there is nothing to force, and a later start must not force it either.
+/// Begins `--force-new-cluster` if the start has `found` a single node's directory, and the flag is not spent. For any
+/// other directory it only marks the flag as spent: there is nothing to force, and a later start must not force it
+/// either.
 pub(crate) fn force_once(dir: &Path, found: &Contents) -> Result<(), StartError> {
     if *found != Contents::Single {
         return spend_force(dir);

@@ -29,11 +29,11 @@ pub(crate) struct Inquiry<'a> {
 pub(super) struct PeerAddress {
     pub(super) id: MemberId,
     pub(super) url: String,
-    /// The table that has this member.
+    /// The table of members from which `id` and `url` were taken.
     table: Rc<MemberTable>,
 }
 
-/// The answer to one question.
+/// The response to one question: its first packet, and the stream of any further packets.
 pub(super) struct PeerReply {
     pub(super) first: PeerAnswer,
     pub(super) rest: PacketStream,
@@ -60,7 +60,7 @@ impl PeerReply {
 }
 
 impl Inquiry<'_> {
-    /// Every URL of the other members of a table.
+    /// Lists every peer URL of each member of `table`, except this member's own.
     pub(super) fn others(&self, table: &MemberTable) -> Vec<PeerAddress> {
         let shared = Rc::new(table.clone());
         let others = table.members.iter().filter(|(id, _)| **id != self.own.from);
@@ -89,12 +89,13 @@ impl Inquiry<'_> {
         Ok(reply)
     }
 
-    /// Asks a member of this cluster for its table. Errors: as `ask`.
+    /// Asks a member of this cluster for its cluster id, leader and table of members. Errors: as `ask`.
     pub(super) fn report_of(&self, member: &PeerAddress) -> Result<OfOneUrl<ClusterReport>, StartError> {
         Ok(self.ask(member, &PeerQuestion::Members, self.settings.election)?.and_then(PeerReply::into_report))
     }
 
-    /// Asks whichever member answers at a URL for its table. It may belong to any cluster.
+    /// Asks whichever member answers at `url` for its cluster id, leader and table of members. That member may belong
+    /// to any cluster.
     pub(super) fn report_at(&self, url: &str) -> OfOneUrl<ClusterReport> {
         self.call(url, PeerGreeting::default(), &PeerQuestion::Members, 3 * self.settings.election)?.into_report()
     }

@@ -33,9 +33,10 @@ use rpc_state::metrics::Metrics;
 pub struct OpenRecords {
     pub(crate) directory: MemberDirectory,
     pub(crate) store: RaftStore,
-    /// This member's greeting, not yet addressed to a receiver.
+    /// This member's greeting (the ids with which it opens each call to a peer), without the receiver filled in.
     pub(crate) own: PeerGreeting,
-    /// Why the database file counts as missing, if the open has found it corrupt.
+    /// The corruption that opening the database file has found; the file then counts as missing. `None` if none was
+    /// found.
     corrupt_file: Option<Error>,
 }
 
@@ -47,7 +48,8 @@ impl OpenRecords {
         OpenRecords::on(directory, log, None)
     }
 
-    /// Like `open`, but a corrupt database file counts as missing if another member can send a snapshot.
+    /// Like `open`, but treats a corrupt database file as missing, so that a snapshot can replace it. Still fails if
+    /// this is the cluster's only member.
     pub(crate) fn open_beside_corruption(
         mut directory: MemberDirectory,
         defect: Option<Defect>,

@@ -1,7 +1,9 @@
 //! What a server without a member entry does, given the answers of the others.
 //!
-//! The member whose name sorts first bootstraps the cluster, unless a running cluster calls it before. A server that
-//! lists other members never joins an unlisted caller.
+//! It bootstraps, joins, replaces a member or waits. A member entry is a cluster id, member id and table of members.
+//!
+//! The member whose name sorts first bootstraps the cluster, unless a running cluster calls it before. A server whose
+//! `--initial-cluster` lists other members never joins the cluster of a caller that is not listed there.
 
 use cluster::MemberTable;
 use cluster::guards::identity::ServerIdentity;
@@ -39,7 +41,7 @@ pub(super) enum Choice {
 pub(super) struct Applicant<'a> {
     pub(super) own: &'a Vacancy,
     pub(super) peer_urls: &'a [String],
-    /// `--initial-cluster-state=existing`.
+    /// True if `--initial-cluster-state=existing` is set.
     pub(super) joins: bool,
 }
 

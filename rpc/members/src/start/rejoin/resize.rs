@@ -202,7 +202,8 @@ impl Resize {
         })
     }
 
-    /// The needed changes, additions first. The leader is removed last, so that the leadership moves only once.
+    /// Lists the membership changes that make `cluster` match `self.members`, additions first. The leader is removed
+    /// last, so that the leadership moves only once.
     fn changes_of(&self, cluster: &ClusterReport) -> Vec<EntryChange> {
         let missing = self.members.values().filter(|urls| cluster.member_at(urls).is_none());
         let is_wanted = |id: &MemberId| self.members.values().any(|urls| urls == cluster.urls_of(*id));

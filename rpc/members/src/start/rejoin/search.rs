@@ -45,8 +45,8 @@ pub(crate) fn replace(
     let lock = environment.fs.lock_unsigned(&Entry::Lock.path(dir), "a replacement by process");
     let _lock = lock.map_err(|error| Error::io(format!("lock {}", dir.display()), &error))?;
 
-    // Write the start ban now, in case a full volume refused it before the restart. The ban records the divergence, so
-    // the old files are moved to `diverged/`, where they never expire.
+    // Write the start ban (the file `never-vote`) now, in case a full volume refused it before the restart. The ban
+    // records the divergence, so the old files are moved to `diverged/`, where they never expire.
     if order.has_diverged && !state.has_lost_log {
         StartBan::impose(environment.fs.as_ref(), dir, &order.reason)?;
     }
@@ -96,7 +96,7 @@ fn check_own_entry(settings: &MemberSettings) -> Result<(), StartError> {
     )))
 }
 
-/// A member entry, and true if it bootstraps a cluster of empty members.
+/// The member entry that was found, and a flag: true if this server bootstraps a new cluster, false if it joins one.
 type SearchOutcome = (MemberEntry, bool);
 
 /// Asks the other servers until this one has a member entry, and answers at its peer URLs meanwhile. The member id is
@@ -170,8 +170,8 @@ impl EntrySearch<'_> {
         }
     }
 
-    /// Asks the listed members. A server that lists no other member asks those that have called it instead, because its
-    /// flags may be older than its cluster.
+    /// Asks each other member in `--initial-cluster` which cluster it belongs to, if any. If that flag lists no other
+    /// member, asks the members that have called this server instead, because its flags may be older than its cluster.
     async fn ask_around(&self) -> Vec<Neighbour> {
         let listed = &self.settings.initial_cluster;
         let mut questions = Vec::new();

@@ -1,4 +1,6 @@
 //! Serves the peer URLs of a server without a member entry, to describe the server and to notice a cluster's calls.
+//!
+//! Such a server is not a member yet. It tells callers its name, its flags and the seed of its member id.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -12,7 +12,7 @@ const CALLERS_MAX: usize = 4;
 
 impl Peers {
     /// Records a call whose greeting was accepted. Returns the refusal `Duplicate` if a probe shows that a process
-    /// other than the caller answers at the peer URLs of the caller's member.
+    /// other than the caller answers at the peer URLs of the caller's member. `None` means that the call may proceed.
     pub(crate) fn admit(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
         self.note_reached();
         let mut known = self.known();

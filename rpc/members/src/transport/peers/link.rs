@@ -20,7 +20,8 @@ use crate::transport::dial_error::DialError;
 use crate::transport::eager_task::{EagerHandle, EagerTask};
 use crate::transport::lane_stream::{self, LaneTarget};
 
-/// Messages that may wait in one lane; more are dropped. Raft limits the entries among them.
+/// The most Raft messages that may be queued in one lane; more are dropped. Raft's own flow control limits the log
+/// entries among them.
 pub(super) const WAITING_MAX: usize = 4096;
 /// The most messages that are sent as one chunk.
 const TOGETHER_MAX: usize = 16;
@@ -45,14 +46,14 @@ pub(super) struct Lanes {
     pub(super) entries: LaneEntrance,
 }
 
-/// Raft's end of a lane.
+/// The sending end of a lane's queue, into which Raft puts its messages for one member.
 #[derive(Clone)]
 pub(super) struct LaneEntrance {
     pub(super) queue: mpsc::Sender<PeerMessage>,
     pub(super) connection: EagerHandle,
 }
 
-/// The connection's end of a lane.
+/// The receiving end of a lane's queue, whose messages the connection's task writes to the socket.
 struct LaneExit {
     lane: Lane,
     waiting: mpsc::Receiver<PeerMessage>,
@@ -78,7 +79,8 @@ impl LaneEntrance {
 }
 
 impl Peers {
-    /// Returns the function through which Raft sends its messages.
+    /// Returns the function through which Raft sends its messages to a member. That function returns false if it has
+    /// dropped a message.
     pub(crate) fn sender(self: Arc<Self>) -> impl FnMut(MemberId, Vec<PeerMessage>) -> bool + Send + use<> {
         let runtime = Handle::current();
         move |to, messages| {
@@ -91,7 +93,8 @@ impl Peers {
         }
     }
 
-    /// Opens a link if there is none. The probes keep one open to each member, so that an election needs no handshake.
+    /// Returns the two lanes to the member `to`, and opens them if necessary. The probes keep them open to each member,
+    /// so that an election needs no handshake.
     pub(super) fn link_to(self: &Arc<Self>, to: MemberId, runtime: &Handle) -> Arc<Lanes> {
         let mut links = self.links.0.lock();
         links.retain(|_, (_, task)| !task.is_finished());

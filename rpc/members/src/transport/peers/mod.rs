@@ -28,11 +28,11 @@ use crate::protocol::{Lane, PeerAnswer, PeerGreeting, PeerQuestion};
 use crate::settings::MemberSettings;
 use rpc_state::metrics::Metrics;
 
-/// The other members.
+/// This member's connections to the other members, and what it has learned about each of them.
 #[derive(Debug)]
 pub(crate) struct Peers {
     pub(crate) settings: MemberSettings,
-    /// This member's greeting, not yet addressed to a receiver.
+    /// This member's greeting (the ids with which it opens each call to a peer), without the receiver filled in.
     pub(crate) own: PeerGreeting,
     pub(crate) store: RaftStore,
     pub(crate) handle: OnceLock<ClusterHandle>,
@@ -48,9 +48,9 @@ pub(crate) struct Peers {
 /// What this process has learned about another member from calls and probes, beyond the table of members.
 #[derive(Debug, Default)]
 pub(crate) struct KnownPeer {
-    /// The greeting of its last stream of messages.
+    /// The greeting with which the member opened its last stream of Raft messages to this one.
     pub(crate) greeting: Option<PeerGreeting>,
-    /// The last failure that was logged.
+    /// The last logged failure of a Raft stream to the member. It is kept so that the same failure is not logged again.
     pub(crate) failure: Option<DialError>,
     /// Selects which of the member's URLs to call. It rises with each failed call.
     url_turn: usize,
@@ -64,14 +64,15 @@ pub(crate) struct KnownPeer {
     answer: Probed,
     /// True if the member's clock differed from this machine's in the last prompt answer.
     has_other_time: bool,
-    /// Ends the pause between two probes.
+    /// Notified to probe the member at once, without waiting for the next interval.
     wake: Arc<Notify>,
     /// The latest processes that have called with the member's id, newest first. Each has its incarnation (a random id
     /// of the process) and the time of its first call.
     callers: Vec<(Option<u64>, Instant)>,
     /// True if it keeps reporting that it cannot call this member.
     cannot_call: bool,
-    /// The queues of the lanes that the member collects over its own connections; see `return_path.rs`.
+    /// The queues of Raft messages, by lane, that the member fetches over its own connections because it cannot be
+    /// dialled; see `return_path.rs`.
     collected: BTreeMap<Lane, mpsc::Sender<PeerMessage>>,
     collected_questions: return_questions::CollectedQuestions,
     questions: Option<(String, Channel)>,
@@ -109,7 +110,7 @@ impl Peers {
         }
     }
 
-    /// A member for a line of the log: its id, its name if that is known, and its peer URLs.
+    /// Formats a member for log messages: its id, its name if that is known, and its peer URLs.
     pub(crate) fn label(&self, id: MemberId) -> String {
         self.settings.label(&self.store.table(), id)
     }

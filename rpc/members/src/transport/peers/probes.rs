@@ -25,7 +25,8 @@ use crate::transport::dial_error::DialError;
 /// Clocks that differ by more than this cause a warning.
 const CLOCKS_APART_MS: u64 = 1000;
 
-/// The answer to a probe. A server that is no running member tells only whether it accepts the call.
+/// The outcome of one probe. If the answering server is not a running member, the outcome only says whether it accepted
+/// the call.
 #[derive(Debug, Default)]
 pub(super) struct Probed {
     pub(super) reception: Reception,
@@ -38,7 +39,8 @@ pub(super) struct Probed {
 }
 
 impl Peers {
-    /// Probes the members of the table, as it changes.
+    /// Keeps one probe task running for each other member, as members are added and removed. Twice per election timeout
+    /// it also acts on their refusals, and checks this machine's clock. Never returns.
     pub(crate) async fn probe_all(self: Arc<Self>, dir: PathBuf) {
         let mut probes = BTreeMap::<MemberId, AbortHandle>::new();
         let mut was_clock_off = false;
@@ -73,7 +75,7 @@ impl Peers {
         ProbeReport { wall_ms: self.clock.own_wall_ms(), committed, cannot_call, is_callable: self.is_callable() }
     }
 
-    /// The time after which a member counts as silent.
+    /// Returns the time limit of one probe. A member whose probes have failed for longer than this counts as silent.
     pub(crate) fn silence_timeout(&self) -> Duration {
         3 * self.settings.election.max(Duration::from_secs(1))
     }
@@ -124,7 +126,8 @@ impl Peers {
 
             let complaint = report.as_ref().and_then(|report| report.cannot_call.as_deref());
             complains_since = complaint.map(|_| complains_since.unwrap_or_else(Instant::now));
-            // Wait before believing a complaint, because the first ones may date from before this member's start.
+            // The member reports that it cannot call this one. Believe that only once it has lasted 1.5 election
+            // timeouts, because the first reports may date from before this member's start.
             let cannot_call = complains_since.is_some_and(|since| since.elapsed() >= self.settings.election * 3 / 2);
             let must_collect = cannot_call && self.confirm_own_address(id).await;
             if collects.send_replace(must_collect) != must_collect {
@@ -161,7 +164,8 @@ impl Peers {
         }
     }
 
-    /// Probes once, and records the answer or the failure.
+    /// Probes the member `id` once, and records the answer or the failure. Returns its report; `None` if the probe
+    /// failed or was refused, or the server is not a running member.
     pub(crate) async fn probe(&self, id: MemberId) -> Option<ProbeReport> {
         let turn = self.url_turn(id);
         let begun = Instant::now();
@@ -233,7 +237,7 @@ impl Peers {
     }
 
     /// Sets the metric for this machine's offset from the cluster's median clock, and returns true if the offset is too
-    /// large. Warns only if it was not before (`was_off`).
+    /// large. `was_off` is the previous result; the warning is logged only if that was false.
     fn check_own_clock(&self, was_off: bool) -> bool {
         let ahead_ms = self.clock.own_offset_ms();
         self.metrics.peers.set_clock_offset(ahead_ms);

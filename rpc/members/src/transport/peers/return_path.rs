@@ -31,7 +31,8 @@ impl Peers {
         Some(Lanes { signals: open(Lane::Signals)?, entries: open(Lane::Entries)? })
     }
 
-    /// The stream that answers `PeerQuestion::Collect`. It ends any earlier stream for that lane.
+    /// Builds the response to `PeerQuestion::Collect`, which streams this member's Raft messages of `lane` to the
+    /// member `to`. It ends any earlier stream for that lane.
     pub(crate) fn messages_for(&self, to: MemberId, lane: Lane) -> Body {
         let (queue, waiting) = mpsc::channel(WAITING_MAX);
         self.known().entry(to).or_default().collected.insert(lane, queue);

@@ -20,7 +20,7 @@ use super::link::WAITING_MAX;
 use crate::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerQuestion};
 use crate::transport::dial;
 
-/// Answers a question as the running member does.
+/// The callback that answers a question fetched over the return path, as the running member would answer a direct call.
 pub(crate) struct Answerer(pub(crate) Box<dyn Fn(PeerQuestion) -> BoxFuture<'static, PeerAnswer> + Send + Sync>);
 
 impl fmt::Debug for Answerer {
@@ -38,7 +38,8 @@ pub(super) struct CollectedQuestions {
 }
 
 impl Peers {
-    /// The queue to a member that collects questions, under the conditions of `return_path`.
+    /// Returns the queue of the questions that the member `to` fetches over its own connection. `None` unless it has
+    /// that stream open, probes of it fail, and its serving certificate is neither revoked nor disallowed.
     fn question_queue(&self, to: MemberId) -> Option<mpsc::Sender<Vec<u8>>> {
         let known = self.known();
         let known = known.get(&to).filter(|known| known.probe_failure.is_some() && !known.answer.is_barred)?;
@@ -75,7 +76,8 @@ impl Peers {
         reader.take(LARGE_BYTES).ok()?
     }
 
-    /// The stream that answers `PeerQuestion::CollectQuestions`. It ends any earlier stream to that member.
+    /// Builds the response to `PeerQuestion::CollectQuestions`, which streams this member's questions to the member
+    /// `to`. It ends any earlier stream to that member.
     pub(crate) fn questions_for(&self, to: MemberId) -> Body {
         let (queue, waiting) = mpsc::channel(WAITING_MAX);
         let fresh = CollectedQuestions { queue: Some(queue), ..CollectedQuestions::default() };
@@ -92,7 +94,8 @@ impl Peers {
         asker.into_iter().for_each(|asker| drop(asker.send(answer.to_vec())));
     }
 
-    /// Collects and answers a member's questions for ever. A member of 0.9.0 offers none, but its messages still flow.
+    /// Fetches and answers the questions of the member `from` for ever, and retries after each failure. Release 0.9.0
+    /// does not support this; fetching its Raft messages works regardless.
     pub(super) async fn keep_answering(&self, from: MemberId) -> Infallible {
         loop {
             let Err(why) = self.answer_collected(from).await;
@@ -101,7 +104,8 @@ impl Peers {
         }
     }
 
-    /// Answers collected questions until a call fails. A lost answer ends the stream, so that the member asks again.
+    /// Fetches the questions of the member `from`, and answers each by a call, until a call fails. An answer that
+    /// cannot be delivered ends the stream, so that `from` stops waiting for it and can ask again.
     async fn answer_collected(&self, from: MemberId) -> Result<Infallible, String> {
         let Answerer(answer) = self.answerer.get().ok_or("this member has not started")?;
         let (url, greeting) = self.address(from)?;

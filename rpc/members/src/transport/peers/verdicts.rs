@@ -19,7 +19,8 @@ pub(super) struct Verdicts {
     dir: PathBuf,
     has_had_leader: bool,
     overruled: BTreeSet<MemberId>,
-    /// Since when a quorum has accepted this member although a member that is not yet overruled calls it removed.
+    /// The start of the current dispute: a member that is not yet overruled says that this one was removed, while a
+    /// quorum accepts this one. `None` without such a dispute.
     contested_since: Option<Instant>,
 }
 
@@ -31,7 +32,7 @@ impl Verdicts {
         Verdicts { dir, has_had_leader: false, overruled, contested_since: None }
     }
 
-    /// Returns false while `overruled` has a member that is not yet in `self.overruled`, until that has lasted longer
+    /// True if the new set `overruled` may be adopted: it adds no member to `self.overruled`, or has done so for longer
     /// than `silence_timeout`. The wait is needed because the answers to one round of probes differ in age: after an
     /// ordinary removal, one member may already refuse this one while older answers still accept it.
     fn is_settled(&mut self, overruled: &BTreeSet<MemberId>, now: Instant, silence_timeout: Duration) -> bool {
