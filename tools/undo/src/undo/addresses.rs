@@ -76,7 +76,8 @@ pub(super) struct CheckedAddressUsers {
 /// The living Services or Nodes that already use an address which the plan would give to another object.
 pub(super) struct AddressUsers {
     pub(super) folder: &'static str,
-    /// Each such address with the key of its user; `None` without the permission to read all objects in `folder`.
+    /// Each wanted address that is in use, with the key of the object that has it; `None` if the user may not read all
+    /// objects in `folder`.
     pub(super) living: Option<Vec<(UniqueAddress, Bytes)>>,
 }
 
@@ -107,7 +108,8 @@ fn planned_in(folder: &str, scope: &UndoScope, actions: &[KeyAction]) -> Vec<Pla
     actions.into_iter().map(PlannedAddressUser::of).collect()
 }
 
-/// Withholds each object whose address is in use. With `force`, the plan only warns.
+/// Withholds each planned Service or Node whose address another object uses. With `force`, it keeps the action and adds
+/// a warning.
 pub(super) fn withhold_clashes(scope: &UndoScope, plan: &mut UndoPlan, users: &[AddressUsers]) {
     let registry = &scope.selection.registry;
     for (folder, what, kind) in [(SERVICES, "cluster IPs and node ports", "Services"), (NODES, "pod ranges", "Nodes")] {

@@ -18,20 +18,21 @@ pub struct ChosenChanges {
     pub(super) deletions: Vec<KeyDeletion>,
     /// The revision of `--since`. A deletion whose start cannot be read is assumed to have begun after it.
     pub(super) since: i64,
-    /// The keys that the selection has found and skipped, each with the reason.
+    /// The keys whose deletions were found but are not undone, such as Kubernetes' own cleanup, each with the reason.
     pub(super) left_out: BTreeMap<Bytes, LeftOutReason>,
     /// The opaque objects whose last writes are assumed to be the start of their deletion, each with the warning that
     /// tells the user so.
     pub(super) guessed_starts: BTreeMap<Bytes, String>,
-    /// The opaque objects whose last writes may be either edits or the start of their deletion.
+    /// The revisions of each opaque object's last writes, if they may be either edits or the start of its deletion.
+    /// Such an object is withheld.
     pub(super) unknown_starts: BTreeMap<Bytes, RevisionSet>,
-    /// The keys and folders in which the history may lack a selected change.
+    /// The keys and key prefixes whose history is incomplete, so that a change to undo may be missing from `keys`.
     pub(super) lost: Vec<(Bytes, LossReason)>,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct ChosenKey {
-    /// The chosen revisions of the key, in ascending order.
+    /// The revisions of the key's changes that are to be undone, in ascending order.
     pub(super) revisions: Vec<i64>,
     /// True if the key is implied: the user has not explicitly selected a change of it, so it is restored only while it
     /// is missing. Not even `force` then overwrites a recreated key.
@@ -75,7 +76,7 @@ impl ChosenChanges {
             }
         }
 
-        // If every revision has shown a change, no gap in the history hides one.
+        // Skip the check for gaps in the history if a change was found at each of `revisions`.
         if seen.len() == revisions.count() {
             return Ok(chosen);
         }
@@ -95,9 +96,9 @@ impl ChosenChanges {
         Ok(chosen)
     }
 
-    /// Reports as lost the `creations` of plain keys that `gap` makes doubtful, and removes those keys from the choice.
-    /// A key that looks new may have been deleted earlier in the range, by a change that is not kept. So the undo
-    /// deletes such a key only if it was created at `first`, the range's first revision.
+    /// Moves a plain (non-Kubernetes) key from `keys` to `lost` if its first chosen change is one of `creations`, and
+    /// is later than `first`, the range's first revision. `gap` may hide a deletion of the key earlier in the range.
+    /// The key would then not be new, so the undo must not delete it.
     fn doubt_creations(&mut self, creations: &[(Bytes, i64)], first: i64, gap: &pb::Gap) {
         for (key, created) in creations.iter().filter(|(_, created)| *created > first) {
             if self.keys.get(key).is_some_and(|chosen| chosen.revisions.first() == Some(created)) {
@@ -202,7 +203,8 @@ impl ChosenChanges {
         self.keys.get(key).is_some_and(|chosen| chosen.revisions.binary_search(&revision).is_ok())
     }
 
-    /// True if the user has selected a change of this key, which is then not merely implied.
+    /// True if the user has selected a change of `key`. False if `key` is not chosen, or only implied (see
+    /// `is_implied`).
     pub(super) fn is_explicit(&self, key: &[u8]) -> bool {
         self.keys.get(key).is_some_and(|chosen| !chosen.is_implied)
     }
@@ -215,7 +217,7 @@ impl ChosenChanges {
         self.keys.values().map(|chosen| chosen.revisions.len()).sum()
     }
 
-    /// The lowest and the highest chosen revision.
+    /// Returns the lowest and the highest chosen revision; `None` if no change is chosen.
     pub(super) fn span(&self) -> Option<(i64, i64)> {
         let revisions = self.keys.values().flat_map(|chosen| &chosen.revisions).copied();
         revisions.clone().min().zip(revisions.max())

@@ -20,7 +20,7 @@ use crate::history::facts::{CLAIMS, ObjectFacts, VOLUMES, text};
 use crate::history::selection::with_prefix;
 use crate::{ApiClient, Dependents, KubeRegistry, UndoKind, UndoPlan, UndoScope, pb};
 
-/// A volume claim that a workload needs once the undo has written it, and that is deleted, terminating or recreated.
+/// A PersistentVolumeClaim that is deleted, terminating or recreated, but that `workload` needs after the undo.
 pub(super) struct GoneClaim {
     pub(super) workload: Bytes,
     /// `before` is the claim at the revision that the workload goes back to, if that version is kept. `after` is the
@@ -141,10 +141,11 @@ pub(super) fn withhold_workloads(plan: &mut UndoPlan, gone: &[GoneClaim]) {
 
 /// A PersistentVolume that had the reclaim policy `Delete`. The plan restores this volume, or a claim bound to it.
 pub(super) struct DoomedVolume {
-    /// The key of the action: the claim's, or the volume's own.
+    /// The key of the object that the plan restores: either the claim or the volume.
     pub(super) key: Bytes,
     pub(super) name: String,
-    /// Both the claim and the volume are gone, so the provisioner has deleted the data.
+    /// True if the plan restores the claim, and its volume no longer exists. The provisioner is then assumed to have
+    /// deleted the data.
     pub(super) is_reclaimed: bool,
 }
 

@@ -17,7 +17,8 @@ use crate::{ApiClient, KubeRegistry, UndoScope};
 /// depend on them.
 pub(super) const PROTECTED: [&str; 4] = [NAMESPACES, DEFINITIONS, VOLUMES, CLAIMS];
 
-/// The protected objects, their owners, and the owners of those in turn.
+/// The living objects whose deletion may destroy data: those of the `PROTECTED` types, and their direct and indirect
+/// owners.
 #[derive(Default)]
 pub(super) struct DataOwners {
     pub(super) keys: HashSet<Bytes>,
@@ -37,7 +38,7 @@ impl DataOwners {
         let common = match Vec::from_iter(&namespaces).as_slice() {
             [] => return Ok(DataOwners::default()),
             [Some(namespace)] => {
-                // Within a namespace only claims are protected.
+                // Claims are the only namespaced type in `PROTECTED`, so skip the search if the namespace has none.
                 let claims =
                     client.living(with_prefix(registry.key(CLAIMS, &format!("{namespace}/"))), scope.now).await;
                 if let Some(claims) = if_permitted(claims)?
@@ -57,7 +58,8 @@ impl DataOwners {
     async fn find(client: &ApiClient, scope: &UndoScope, common: &str) -> Result<DataOwners, Status> {
         let registry = &scope.selection.registry;
         let mut by_name = HashMap::<String, Vec<Bytes>>::new();
-        // The keys to examine, each with the `ownerReference` that may refer to it.
+        // The keys to examine. A possible owner was found by name, and comes with the `ownerReference` that it must
+        // match. A protected object has `None`.
         let mut waiting = Vec::<(Bytes, Option<OwnerLink>)>::new();
         let mut living = client.living(containing(registry, common), scope.now).await?;
         while let Some(found) = living.next().await? {

@@ -14,8 +14,8 @@ const SHARED: [(&str, &str); 4] = [
     ("selectableFields", "selectableFields"),
 ];
 
-/// Checks the `spec` of a stored definition for a contradiction that a merge of two of its revisions can cause. Returns
-/// the description of the first one found.
+/// Checks the `spec` of a stored CustomResourceDefinition for a contradiction that a merge of two of its revisions can
+/// cause. Returns the description of the first one, or `None` if there is none.
 pub(super) fn contradiction(spec: &Value) -> Option<&'static str> {
     let versions = items(spec, "/versions");
     let count =
@@ -30,7 +30,7 @@ pub(super) fn contradiction(spec: &Value) -> Option<&'static str> {
     (spec.get("validation").is_none() && count("schema") < versions.len()).then_some("a version would lack its schema")
 }
 
-/// Turns a stored definition into the served one. Any other object stays as it is.
+/// Converts a CustomResourceDefinition from `v1beta1` to `v1` in place. Any other object stays as it is.
 pub(super) fn convert_to_served(object: &mut Value) {
     let Some(version) = object.get_mut("apiVersion").filter(|name| *name == "apiextensions.k8s.io/v1beta1") else {
         return;

@@ -8,8 +8,7 @@
 //!   deletion count as that mark, and the plan says so.
 //! - Any other object may have no mark. Without `--force`, it is withheld if it was written in the last `SPAN_MS`.
 //! - If a revision has no timestamp, it may be unknown which writes belong to the deletion. The object is then
-//! withheld.
-//!   `--force` overrides that only for an object that may have no mark.
+//!   withheld. `--force` overrides that only for an object that may have no mark.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -28,8 +27,8 @@ use crate::history::helm_records::{is_uninstalling, release_of};
 use crate::when::When;
 use crate::{ApiClient, ClientError, Deletions, KeySelection, one_key, pb};
 
-/// A write may belong to a deletion that follows within this time. A namespace's controller waits 5 seconds before it
-/// deletes the first object.
+/// A write to an opaque object probably began its deletion if the object, or an object that it contains, is removed
+/// within this time. The limit allows for the namespace controller, which waits 5 seconds before its first deletion.
 pub(super) const LEAD_MS: u64 = 15_000;
 /// Writes to an object with a status count as part of one deletion only if no pause between them is longer than this.
 /// The limit is short because controllers write a status all the time. Timestamps are exact to one second.
@@ -43,22 +42,22 @@ const VERSIONS_MAX: usize = 1000;
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyDeletion {
     pub(super) key: Bytes,
-    /// The write that removed the key, or a write that left the object terminating.
+    /// The revision and time of the write that removed the key, or of a write that left the object terminating.
     pub(super) moment: pb::Moment,
     /// The revision at which the deletion began. It equals `moment.revision` until an earlier write of the deletion is
     /// found.
     pub(super) began: i64,
-    /// The revisions that created the key, and that wrote its last value.
+    /// The `create_revision` (`created`) and the `mod_revision` (`written`) of the key's last value before `moment`.
     pub(super) created: i64,
     pub(super) written: i64,
     /// True if the last value has a readable `deletionTimestamp`.
     pub(super) has_mark: bool,
-    /// True if the last value is a Helm record with the label of an uninstall.
+    /// True if the last value is a Helm release record whose `status` label is `uninstalling`.
     pub(super) is_uninstalled: bool,
-    /// The last value is corrupt, or not kept.
+    /// True if the last value is corrupt, or the history no longer has it.
     pub(super) lacks_value: bool,
     pub(super) is_made_again: bool,
-    /// The facts of the last value; `None` for a plain key.
+    /// The `ObjectFacts` of the last value; `None` if the key is not a Kubernetes object.
     pub(super) facts: Option<Box<ObjectFacts>>,
     /// The namespace of the Helm release that the object belonged to, from its `meta.helm.sh` annotation.
     pub(super) release_namespace: Option<Box<str>>,
@@ -104,7 +103,7 @@ impl KeyDeletion {
         })
     }
 
-    /// The deletions that have removed their keys after `since`, in order.
+    /// Returns the deletions that removed a key of `selection` after the revision `since`, up to `now`, oldest first.
     pub(super) async fn ended(
         client: &ApiClient,
         selection: &KeySelection,
@@ -143,7 +142,7 @@ impl KeyDeletion {
         Ok(all)
     }
 
-    /// The deletions that began after `since`, and have not ended.
+    /// Returns the deletions that began after the revision `since`, and whose objects are still terminating at `now`.
     pub(super) async fn running(
         client: &ApiClient,
         selection: &KeySelection,
@@ -156,7 +155,8 @@ impl KeyDeletion {
         Ok(all)
     }
 
-    /// True if the last value is opaque. It is false if that value is missing, because nothing can be restored then.
+    /// True if the last value is a Kubernetes object that cannot be decoded, for example an encrypted one. False if
+    /// that value is corrupt or not kept, because nothing can be restored then.
     pub(super) fn is_opaque(&self) -> bool {
         !self.lacks_value && self.facts.as_ref().is_some_and(|facts| facts.is_opaque)
     }
@@ -211,7 +211,8 @@ impl KeyDeletion {
         let mut walk = client.back_from(self.key.clone(), self.moment.revision - 1);
         while let Some(change) = walk.next().await? {
             let (Some(version), Some(moment)) = (&change.after, change.moment) else { break };
-            // Skip repeated bytes: an undo writes an object twice to give it a revision of its own.
+            // Skip a write that repeats the previous value. An undo writes an object twice to give it a revision of its
+            // own.
             if change.before.as_ref().is_some_and(|before| before.value == version.value) {
                 continue;
             }
@@ -233,13 +234,15 @@ impl KeyDeletion {
             return write.time_ms >= earliest_ms;
         }
 
-        // The server refuses a time for which it knows no revision.
+        // `write` has no timestamp, so compare it with the revision at `earliest_ms`. If the server knows no revision
+        // for that time, it returns an error, and `write` counts as recent.
         let request = pb::ResolveRequest { when: Some(When::TimeMs(earliest_ms)), ..Default::default() };
         let then = client.resolve(request).await.ok().and_then(|resolved| resolved.asked);
         then.is_none_or(|then| then.revision < write.revision)
     }
 
-    /// The writes after `floor` that left Helm's record with the label of an uninstall.
+    /// Returns the revisions of the last writes before the deletion that left this Helm record with the status
+    /// `uninstalling`, newest first. Only revisions above `floor` count.
     pub(super) async fn uninstall_writes(&self, client: &ApiClient, floor: i64) -> Result<Vec<i64>, Status> {
         let mut writes = Vec::new();
         let mut walk = client.back_from(self.key.clone(), self.moment.revision - 1);
@@ -252,7 +255,8 @@ impl KeyDeletion {
         Ok(writes)
     }
 
-    /// The revisions of the key's writes after `revision`, without its creation.
+    /// Returns the revisions of the key's writes between `revision` and the deletion, newest first. The list stops
+    /// before the key's creation, and before a write by an undo.
     pub(super) async fn writes_after(&self, client: &ApiClient, revision: i64) -> Result<Vec<i64>, Status> {
         if self.written <= revision {
             return Ok(Vec::new());
@@ -297,7 +301,8 @@ impl KeyDeletion {
             writes.position(|(write, replaced)| write.pause_after(replaced) > PAUSE_MS).map_or(0, |nth| nth + 1);
         let count = if likely > 0 { likely } else { possible };
 
-        // No pause is known around an undated write, so it may belong to the deletion as well.
+        // Also include the writes without a timestamp that directly precede those, because they may belong to the
+        // deletion as well.
         let earlier = versions.iter().take(versions.len().saturating_sub(1)).skip(count);
         let undated = earlier.take_while(|write| write.moment.time_ms == 0).count();
         let moments = versions.iter().take(count + undated).map(|it| it.moment).collect();
@@ -305,7 +310,8 @@ impl KeyDeletion {
         Ok(LastWrites { moments, are_likely: likely > 0 && are_dated, are_dated })
     }
 
-    /// The warning that the `skipped` writes of an opaque object, newest first, count as part of its deletion.
+    /// Builds the warning that the `skipped` writes of an opaque object (newest first) count as part of its deletion,
+    /// and so are undone too. Returns `None` if `skipped` is empty.
     pub(super) fn guess_warning(&self, skipped: &[pb::Moment]) -> Option<String> {
         let first = skipped.last()?;
         let seconds = self.moment.time_ms.saturating_sub(first.time_ms).div_ceil(1000).max(1);

@@ -26,7 +26,8 @@ const WITHOUT_IT: &str = "its owner comes back without it: undo this key too, or
 const MAY_BELONG: &str = "it cannot be read, and may have been deleted with an owner that returns; it stays deleted";
 const UNCHECKED: &str = "the dependents of deleted objects are not checked: that needs the right to read all objects";
 
-/// Returns the scope with all changes that belong to its chosen deletions.
+/// Returns a copy of `scope` that also undoes the earlier writes of each chosen deletion, and the deletions that
+/// followed from it.
 pub(super) async fn complete(
     client: &ApiClient,
     scope: &UndoScope,
@@ -44,7 +45,8 @@ pub(super) async fn complete(
     Ok(scope)
 }
 
-/// For an undo to a moment: adds the dependents of the restored objects, as they were at that moment.
+/// Adds to `plan` the deleted dependents of the objects that it restores, as they were at the revision `scope.to`. This
+/// is for an undo to a point in time.
 pub(super) async fn add_at_moment(
     client: &ApiClient,
     scope: &UndoScope,
@@ -99,16 +101,16 @@ fn nearby(selection: &KeySelection, roots: &[KeyDeletion]) -> KeySelection {
 
 struct DependentSearch<'a> {
     client: &'a ApiClient,
-    /// The request, to which the search adds the changes that it finds.
+    /// A copy of the undo's scope. The search adds the changes that it finds to `scope.changes`.
     scope: UndoScope,
     plan: &'a mut UndoPlan,
     /// The oldest retained revision. No change up to this revision can be reversed.
     floor: i64,
-    /// `later` has the deletions since the first chosen one began. `by_cause` maps each possible cause to indices in
-    /// `later`.
+    /// `later` has the deletions that may be effects of the chosen ones: those since the first chosen one began.
+    /// `by_cause` maps each namespace, definition or owner to the indices in `later` of its possible dependents.
     later: Vec<KeyDeletion>,
     by_cause: HashMap<DeletionCause, Vec<usize>>,
-    /// The first and the last revision of the deletion of each namespace and definition.
+    /// For the key of each deleted namespace and definition: the first and the last revision of its deletion.
     teardowns: HashMap<Bytes, (i64, i64)>,
     /// When objects that may own others were deleted, by namespace (`None` is cluster-wide): the revision at which the
     /// first deletion began, and the time of the last one in milliseconds.
@@ -148,7 +150,8 @@ impl<'a> DependentSearch<'a> {
         let mut is_first = true;
         while !wave.is_empty() {
             wave.retain(|it| !self.scope.except.contains(&it.key) && seen.insert((it.key.clone(), it.began)));
-            // Namespaces and definitions come first: their deletion shows when that of their objects began.
+            // Handle namespaces and definitions first. `start_of` uses the start of their deletion to find where the
+            // deletion of an opaque object in them began.
             let is_container = |deletion: &KeyDeletion| self.scope.selection.is_container(&deletion.key);
             let (containers, others): (Vec<_>, Vec<_>) = wave.into_iter().partition(is_container);
             let mut causes = self.choose(containers).await?;
@@ -251,7 +254,8 @@ impl<'a> DependentSearch<'a> {
         if let Some((began, _)) = teardowns.find(|(began, ended)| (*began..=*ended).contains(&deletion.began)) {
             return Ok(DeletionStart::Writes(deletion.writes_after(self.client, *began).await?));
         }
-        // The user may have chosen the writes before the deletion too.
+        // If the user has also chosen the last write before the deletion, nothing needs to be guessed: undo the key's
+        // chosen revisions since its creation.
         if changes.has(&deletion.key, deletion.written) {
             let chosen = changes.keys.get(&deletion.key).into_iter().flat_map(|chosen| &chosen.revisions);
             return Ok(DeletionStart::Writes(
@@ -305,7 +309,8 @@ impl<'a> DependentSearch<'a> {
         }
     }
 
-    /// Reads the deletions that may follow from `causes`. If the user may not read them, it only adds a note.
+    /// Fills `later` and `by_cause` with the deletions that may follow from `causes`. If the user may not read them, it
+    /// only adds a note to the plan.
     async fn read_later(&mut self, causes: &[KeyDeletion]) -> Result<(), ClientError> {
         let Some(since) = causes.iter().map(|cause| cause.began - 1).min() else { return Ok(()) };
         let UndoScope { selection, kind, now, .. } = &self.scope;
@@ -358,7 +363,7 @@ impl<'a> DependentSearch<'a> {
         Ok(())
     }
 
-    /// The deletions that followed from `cause`, and that the undo reverses too.
+    /// Returns the deletions that followed from `cause`, and that the undo reverses too.
     async fn effects_of(&mut self, cause: &KeyDeletion) -> Result<Vec<KeyDeletion>, ClientError> {
         let UndoScope { selection, kind, dependents, changes, now, .. } = &self.scope;
         let registry = &selection.registry;
@@ -437,12 +442,12 @@ impl<'a> DependentSearch<'a> {
 
 /// How a deletion began.
 enum DeletionStart {
-    /// It began with this revision, which removed the key or set a readable mark.
+    /// The deletion began at this revision, which removed the key or set a readable `deletionTimestamp`.
     At(i64),
-    /// It began with these writes before the removal.
+    /// The deletion includes the writes at these revisions, which preceded the key's removal.
     Writes(Vec<i64>),
-    /// It probably began with these writes.
+    /// The object is opaque, and these writes probably began its deletion. They are undone too, with a warning.
     Guess(Vec<pb::Moment>),
-    /// It began either with these writes or after them.
+    /// The object is opaque, and these writes may be edits or the start of its deletion. The object is withheld.
     Unknown(RevisionSet),
 }

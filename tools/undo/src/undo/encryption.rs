@@ -86,7 +86,8 @@ impl ResourceKeys {
         let latest = pb::VersionsRequest { limit: LATEST_CHANGES, newest_first: true, ..all };
         let mut changes = client.versions(latest).await?;
         while let Some(change) = changes.next().await? {
-            // A deleted value may reveal a key rotation too.
+            // For a deletion, use the deleted value, because it may be the only one written under a newer encryption
+            // key.
             if let Some(version) = change.after.or(change.before).filter(|version| !version.value.is_empty()) {
                 self.record_write(version.mod_revision, EncryptionKey::of(&version.value));
             }
@@ -112,7 +113,8 @@ impl ResourceKeys {
         }
     }
 
-    /// A note for the user about the encryption of the written values, if one is needed.
+    /// Returns a note if the encryption could not be checked, if values return under an earlier encryption key, or if
+    /// no living value confirms their encryption. Returns `None` if there is nothing to report.
     pub(super) fn note(&self, folder: &str) -> Option<String> {
         let resource = escaped_line(resource_name(folder));
         if self.is_unchecked {

@@ -29,10 +29,10 @@ pub(super) const WORKLOADS: [&str; 8] =
 pub(super) enum FamilyRank {
     Account,
     Data,
-    /// Objects that neither are data nor create any.
+    /// Objects that start no pods, and that neither are nor own a claim, a volume or a Secret.
     #[default]
     Passive,
-    /// Opaque data. Its owners are unknown, so it comes just before the likely owners.
+    /// An opaque claim, volume or Secret. Its owners cannot be read, so it is written just before the likely owners.
     OpaqueData,
     /// A custom resource that owns data (a claim, a volume or a Secret). Its operator would recreate that data if it
     /// were missing.
@@ -66,13 +66,15 @@ impl BranchRank {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ActionGroup<R> {
     pub(super) rank: R,
-    /// The `create_revision` of the first object, if it is opaque. It orders an owner before its younger dependents.
+    /// For a family whose first object is opaque and returns from a deletion, that object's old `create_revision`;
+    /// otherwise 0. An owner is older than its dependents, so it sorts before them.
     created: i64,
-    /// The index of the first object.
+    /// The index of the group's first action before the sort. It keeps groups of equal rank apart.
     nth: usize,
 }
 
-/// Whether an object and its dependents include data or a workload.
+/// Whether an object and its dependents include data (a claim, a volume or a Secret), and whether they include a
+/// workload.
 #[derive(Clone, Copy, Default)]
 struct Contents {
     has_data: bool,

@@ -15,7 +15,7 @@ use crate::{ApiClient, ClientError, KeySelection, UndoScope, pb};
 
 /// What the history says about one key.
 pub(super) enum KeyFinding {
-    /// The key differs: `before` is the value to go back to, and `after` is the present value.
+    /// The key may need a write: `before` is the value to go back to, and `after` is the present value.
     Change(Box<pb::Change>),
     LeftOut(Bytes, LeftOutReason),
     Lost(Bytes, LossReason),
@@ -62,7 +62,8 @@ pub(super) async fn each_difference(
             }
             continue;
         }
-        // A key that looks new may have existed before, in versions that are not kept.
+        // A version of this key cannot be read, so report the key as lost if the undo would write it. Do not delete a
+        // key that looks new: it may have existed before, in versions that are not kept.
         let looks_new = change.after.as_ref().is_some_and(|living| living.create_revision > scope.to);
         let is_wanted = (change.before.is_some() && scope.changed) || (looks_new && scope.delete_new);
         if (change.after.is_none() || is_wanted) && !selection.is_ephemeral(&key) {
@@ -70,7 +71,7 @@ pub(super) async fn each_difference(
         }
     }
 
-    // An object that was terminating at the moment returns as it was before its deletion began.
+    // Restore an object that was terminating at `scope.to` to its version from before that deletion began.
     for key in terminating {
         let floor = client.floor_of(&key).await?;
         visit(if let Some(began) = marked_at(client, &key, scope.to, floor).await? {

@@ -1,4 +1,4 @@
-//! Names the selected keys and folders whose history lacks a part of an undo's period.
+//! Finds the gaps in the history: selected keys and key prefixes that lack versions from the period to undo.
 //!
 //! Nothing records what a gap has lost. So the undo counts as incomplete, even if no key in the gap has changed.
 

@@ -32,7 +32,8 @@ pub(super) async fn find_highest(
     Ok(())
 }
 
-/// The highest generation of each key after the revision `since`. It reads all keys in one stream.
+/// Returns the highest `metadata.generation` that each of the sorted `keys` was written with after the revision
+/// `since`, or 0 for a key without such a write. One request covers all keys.
 async fn highest_since(
     client: &ApiClient,
     scope: &UndoScope,
@@ -54,7 +55,8 @@ async fn highest_since(
     Ok(highest)
 }
 
-/// True if the function `revived` has to edit the action's value. Such an edit may fail.
+/// True if `revived` must edit the restored value, to raise its generation or to remove its `deletionTimestamp`. Such
+/// an edit may fail.
 pub(super) fn needs_edit(action: &KeyAction) -> bool {
     action.revives.is_some() && (action.highest_generation > action.facts.generation || action.facts.is_terminating)
 }

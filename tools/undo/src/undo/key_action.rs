@@ -14,7 +14,7 @@ use crate::{KubeRegistry, RevisionSet, SuggestedRetry, UndoScope, pb};
 #[derive(Debug, Default)]
 pub struct UndoPlan {
     pub actions: Vec<KeyAction>,
-    /// The request. Once the plan is built, it uses the request to reread the values that it does not hold in memory.
+    /// What the user asked to undo. The finished plan needs it to reread the values that it does not hold in memory.
     pub(super) scope: Option<UndoScope>,
     /// The bytes of memory that the values of all actions would take if the plan held them.
     pub(super) value_bytes: usize,
@@ -31,19 +31,21 @@ pub struct UndoPlan {
     /// `delete_new`.
     pub spared_changed: usize,
     pub spared_new: usize,
-    /// The number of objects that differ only in the bookkeeping of controllers.
+    /// The number of objects that are not written because they differ from their old version only in fields that
+    /// controllers maintain.
     pub same_in_substance: usize,
     /// The number of actions that are written already.
     pub(super) written: usize,
     /// The number of actions after `written` whose transaction has an unknown outcome. The server may still commit it.
     pub in_doubt: usize,
-    /// The keys that the server refused for their size.
+    /// The keys that are not written because the server refused the write as too large.
     pub too_large: Vec<Bytes>,
     /// The objects that are not written, because their controllers have recreated them first.
     pub made_again: Vec<Bytes>,
     /// The revision that the plan goes back to.
     pub(super) to: i64,
-    /// The Services and Nodes whose addresses are checked again before a write.
+    /// The key prefixes of Services and Nodes whose addresses were checked for clashes, each with the revision of that
+    /// check. Objects written there since are checked before each transaction.
     pub(super) checked_address_users: Vec<CheckedAddressUsers>,
 }
 
@@ -52,11 +54,12 @@ pub struct UndoPlan {
 pub struct KeyAction {
     pub key: Bytes,
     pub(super) is_deletion: bool,
-    /// The written and the replaced value; `None` if the plan does not hold them in memory.
+    /// The value to write and the value that it replaces; `None` if the plan does not hold them in memory.
     pub(super) values: Option<Box<ActionValues>>,
     /// The combined size of the written and the replaced value.
     pub(super) value_bytes: usize,
-    /// The facts of the written value (`planned`), and those of the value that it replaces (`present`).
+    /// The `ValueFacts` of the value to write (`planned`), and of the value that it replaces (`present`). Each is
+    /// `None` if there is no such value, or its facts are all empty.
     pub(super) planned: Option<Box<ValueFacts>>,
     pub(super) present: Option<Box<ValueFacts>>,
     /// The facts of the old value, which the undo goes back to. `facts.uid` may be emptied to save memory, so use the
@@ -66,25 +69,28 @@ pub struct KeyAction {
     pub(super) as_of: i64,
     /// The revision that wrote the old value.
     pub(super) mod_revision: i64,
-    /// The first write of the deletion that the action reverses.
+    /// The revision and time at which the deletion that the action reverses began; `None` if the action reverses no
+    /// deletion, or that revision is unknown.
     pub(super) deleted: Option<pb::Moment>,
-    /// The changes that the action reverses; `None` in an undo to a moment.
+    /// The revisions of the changes that the action reverses; `None` in an undo to a point in time.
     pub(super) reverses: Option<RevisionSet>,
-    /// The highest generation of the value and of all later writes.
+    /// The highest `metadata.generation` of the old value. For a deleted or terminating object, `find_highest` raises
+    /// it to the highest of all later versions.
     pub(super) highest_generation: i64,
-    /// The revision of the action's transaction, once it is written.
+    /// The revision of the transaction that wrote the action; 0 until then.
     pub(super) written_at: i64,
-    /// The `mod_revision` that the key must still have; 0 if it must be missing.
+    /// The `mod_revision` that the transaction's compare expects for the key; 0 if the key must not exist.
     pub(super) guard: i64,
     /// True if the action may stop a running deletion: it replaces a terminating object, or an opaque one, which may be
     /// terminating.
     pub(super) stops_deletion: bool,
     pub(super) replaces_secret: bool,
-    /// The generation of the living object, if the value is an update of that object.
+    /// The `metadata.generation` of the living object, if the action reverts that object to an older version; otherwise
+    /// `None`.
     pub(super) updated_generation: Option<i64>,
-    /// The `create_revision` of the deleted or terminating key that the action brings back.
+    /// The old `create_revision` of the deleted or terminating key that the action restores; `None` for other actions.
     pub(super) revives: Option<i64>,
-    /// The action brings a RoleBinding or a ClusterRoleBinding back.
+    /// True if the action restores a deleted or terminating RoleBinding or ClusterRoleBinding.
     pub(super) returns_binding: bool,
     /// For an action that deletes a recreated key: the revisions that the user could undo instead, to restore the
     /// object that had the key before.
@@ -92,13 +98,14 @@ pub struct KeyAction {
     /// The uid that the object has after the action.
     pub(super) uid: String,
     pub(super) stage: UndoStage,
-    /// The action's group of an owner and its dependents.
+    /// The sort key of the action's family, which is an owner with its dependents.
     pub(super) family: ActionGroup<FamilyRank>,
-    /// The action's group within its family: a workload and the data that it owns.
+    /// The sort key of the action's branch: a group within its family, such as a workload and the claims that it owns.
     pub(super) branch: ActionGroup<BranchRank>,
     /// The action's index before the sort by stage, family and branch. It decides a tie in that sort.
     pub(super) position: usize,
-    /// Set while the object's `ownerReferences` await a second write; see `late_owners.rs`.
+    /// The value without `ownerReferences` that is written first, and the delay until a second write adds them. `None`
+    /// if one write suffices, or the second is done. See `late_owners.rs`.
     pub(super) late_owners: Option<Box<LateOwners>>,
 }
 
@@ -112,7 +119,8 @@ pub(super) enum UndoStage {
     Namespace(String),
     #[default]
     Content,
-    /// The ReplicaSets and ControllerRevisions that wait for their opaque workloads.
+    /// The ReplicaSets and ControllerRevisions that are written only after the garbage collector has had time to see
+    /// their opaque workloads.
     Rollout,
     ContentDeletion,
     DefinitionDeletion,

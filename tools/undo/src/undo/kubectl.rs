@@ -20,7 +20,7 @@ use crate::history::story::UNKNOWN_FIELD;
 /// Linux limits an argument to 128 KiB, so a patch above this size goes through a pipe.
 const ARGUMENT_BYTES_MAX: usize = 100 << 10;
 
-/// Why an action has no command.
+/// Why an action cannot be expressed as a kubectl command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoCommand {
     #[error("it is no readable Kubernetes object")]
@@ -36,7 +36,7 @@ pub enum NoCommand {
 }
 
 impl KeyAction {
-    /// The action as a one-line shell command.
+    /// Builds a one-line shell command that performs the action with kubectl, or returns why there is none.
     pub fn kubectl_command(&self, registry: &KubeRegistry) -> Result<String, NoCommand> {
         let key = registry.parse(&self.key).ok_or(NoCommand::Unreadable)?;
         let mut resource = resource_name(key.folder);

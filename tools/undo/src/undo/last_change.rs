@@ -1,4 +1,4 @@
-//! Finds the change that an undo without a moment reverses: a key's last edit, its creation or its deletion.
+//! Finds the change that an undo reverses if no time or revision is given: a key's last edit, creation or deletion.
 
 use bytes::Bytes;
 use rpc_wire::pb::mvccpb::KeyValue;
@@ -29,7 +29,7 @@ pub struct LastChange {
     /// together with the change.
     repeats: Vec<i64>,
     key: Bytes,
-    /// The revision that created the living key.
+    /// The key's `create_revision` after the change; 0 if the change has removed the key.
     created: i64,
 }
 
@@ -103,8 +103,9 @@ impl LastChange {
         Ok(oldest.map(|last| LastChange { repeats, ..last }))
     }
 
-    /// The revisions to undo. A recreated key gets its deleted version back. A recreated namespace or definition stays
-    /// as it is, and only gets its objects back.
+    /// Returns the revisions that an undo of this change must reverse. For a recreated key they include the earlier
+    /// deletion, so the key gets its deleted version back. For a recreated namespace or definition they are only the
+    /// start of that deletion, so it stays as it is and gets its objects back.
     pub async fn revisions(&self, client: &ApiClient, selection: &KeySelection) -> Result<RevisionSet, ClientError> {
         let own = self.own_revisions();
         Ok(match self.kind {
@@ -121,13 +122,14 @@ impl LastChange {
         })
     }
 
-    /// The revisions of the change itself, without any deletion that preceded a recreation.
+    /// Returns the revisions from the change to the newest of `repeats`, without any deletion that preceded a
+    /// recreation.
     pub fn own_revisions(&self) -> RevisionSet {
         RevisionSet::span(self.moment.revision, self.repeats.first().copied().unwrap_or(self.moment.revision))
     }
 
-    /// For an edit of a key that was deleted and recreated: the revision at which that deletion began, if the deleted
-    /// version is kept.
+    /// Returns the revision at which the key's previous deletion began, if the key was recreated before this edit.
+    /// Returns `None` if it was never deleted, if it was restored instead, or if the deleted version is not kept.
     pub async fn earlier_deletion(
         &self,
         client: &ApiClient,

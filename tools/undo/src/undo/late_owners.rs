@@ -26,7 +26,8 @@ const DELAY: Duration = Duration::from_secs(2);
 /// The delay for an object whose CustomResourceDefinition is restored too. It is longer because the garbage collector
 /// looks for new types only every 30 seconds.
 const NEW_TYPE_DELAY: Duration = Duration::from_secs(35);
-/// The most attempts to add the owners. Controllers write a restored object's status meanwhile, which fails an attempt.
+/// The most attempts to add an object's `ownerReferences`. An attempt fails its compare if a controller writes the
+/// object's status between the read and the put.
 const ATTEMPTS_MAX: usize = 20;
 
 /// The state of an action that adds the object's `ownerReferences` in a second write.
@@ -68,7 +69,7 @@ pub(super) async fn mark(client: &ApiClient, scope: &UndoScope, actions: &mut [K
 }
 
 impl UndoPlan {
-    /// True if an object gets its owners in a second write, and does not have them yet.
+    /// True if some action still needs the second write that adds its object's `ownerReferences`.
     pub fn has_late_owners(&self) -> bool {
         self.actions.iter().any(|action| action.late_owners.is_some())
     }
@@ -97,7 +98,7 @@ impl UndoPlan {
         Ok(newest)
     }
 
-    /// A suggested command for each object that may have been written, and still lacks its owners.
+    /// Returns a command that repeats the undo, for each object that may have been written without `ownerReferences`.
     pub fn ownerless(&self, selection: &KeySelection) -> Vec<SuggestedRetry> {
         let waiting =
             self.actions.iter().take(self.written + self.in_doubt).filter(|action| action.late_owners.is_some());
@@ -115,7 +116,7 @@ async fn write_owners(client: &ApiClient, action: &KeyAction, to: i64) -> Result
     let whole = action.value().expect("only a put has owners");
     let key = escaped_line(&action.key);
     for _ in 0..ATTEMPTS_MAX {
-        // The verification after the undo reports an object that was deleted or replaced meanwhile.
+        // Skip an object that was deleted or replaced meanwhile. The verification after the undo reports it.
         let Some(living) = client.get(action.key.clone(), 0).await? else { return Ok(0) };
         let facts = ObjectFacts::of(&living.value);
         let is_adopted = action.facts.owner_uids().all(|owner| facts.owner_uids().any(|known| known == owner));

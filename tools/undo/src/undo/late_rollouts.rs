@@ -27,7 +27,8 @@ use crate::{ApiClient, KubeRegistry, UndoPlan, UndoScope};
 
 const REPLICA_SETS: &str = "replicasets";
 
-/// By namespace, the revision at which the newest custom resource was created. The empty name is cluster-wide.
+/// The highest `create_revision` among the custom resources of each namespace. The empty name stands for cluster-scoped
+/// ones.
 #[derive(Default)]
 pub(super) struct PossibleOwners(HashMap<String, i64>);
 
@@ -56,14 +57,16 @@ impl PossibleOwners {
         }
     }
 
-    /// True if a custom resource that could own the object was created after the revision `since`.
+    /// True if a custom resource in the namespace of `key`, or a cluster-scoped one, was created after the revision
+    /// `since`. It may then be a restored owner.
     fn have_returned(&self, registry: &KubeRegistry, key: &[u8], since: i64) -> bool {
         let namespace = registry.parse(key).and_then(|object| object.namespace).unwrap_or_default();
         [namespace, ""].into_iter().any(|name| self.0.get(name).is_some_and(|created| *created > since))
     }
 }
 
-/// Moves the rollouts that must wait into their own stage.
+/// Moves a ReplicaSet or ControllerRevision to the later stage `UndoStage::Rollout` if its opaque workload is restored
+/// too, and a restored custom resource may own that workload.
 pub(super) fn defer(scope: &UndoScope, plan: &mut UndoPlan, mut owners: PossibleOwners) {
     let registry = &scope.selection.registry;
     for action in plan.actions.iter().filter(|action| action.revives.is_some()) {
@@ -113,7 +116,8 @@ fn opaque_rollouts(registry: &KubeRegistry, actions: &[KeyAction]) -> HashMap<By
     rollouts
 }
 
-/// The workloads that a ReplicaSet or a ControllerRevision may be named after.
+/// Returns the keys of the workloads that may own the ReplicaSet or ControllerRevision at `key`, judging by its name.
+/// The list is empty for other types.
 pub(super) fn workloads_of(registry: &KubeRegistry, key: &[u8]) -> Vec<Bytes> {
     let folders = match registry.folder(key) {
         REPLICA_SETS => ["deployments"].as_slice(),

@@ -12,7 +12,8 @@ pub enum LeasedKeys {
     Write,
 }
 
-/// Why a key is withheld. Its text is printed after the key.
+/// Why a key is not written: it `Has` a lease now, or the version to restore `Had` one. The error text is printed after
+/// the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeaseObjection {
     #[error("{}; --leased writes it", self.cause())]

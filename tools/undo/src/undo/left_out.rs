@@ -15,7 +15,7 @@ use crate::history::key_parts::KeyParts;
 use crate::pb;
 use crate::{KeySelection, RevisionSet, UndoPlan, UndoScope};
 
-/// Up to this many keys are listed one by one, if the user may have expected them to be restored.
+/// The most left-out keys of one type and reason that get a line each. A larger group gets one line with a count.
 const LISTED_MAX: usize = 3;
 
 /// Why a key is not written.
@@ -27,9 +27,10 @@ pub enum LeftOutReason {
     Leased(LeaseObjection),
     /// The object is a finished Job or pod, which was cleaned up.
     Finished,
-    /// The object has this owner (kind and name), but was not deleted with it.
+    /// The object had an owner, but was not deleted with it, so its deletion counts as cleanup by Kubernetes. The text
+    /// is the owner's kind and name.
     Owned(String),
-    /// This controller (kind and name) owns the object.
+    /// A controller owns the object and maintains it. The text is the controller's kind and name.
     Controlled(String),
     /// The object's owners, listed by kind and name, are gone.
     OwnerGone(String),
@@ -45,17 +46,19 @@ pub enum LeftOutReason {
     OtherVersion,
     /// The object is an opaque pod, Job or endpoint, which may have finished or have a controller.
     MayBeRoutine,
-    /// The object is opaque, and was written during a chosen run of Helm.
+    /// The object is opaque, and was written during a Helm operation that is being undone. It may or may not belong to
+    /// that release.
     MayBeOfRelease,
     /// The object was deleted with its namespace, but lies below another apiserver's prefix.
     Elsewhere,
     /// The object is an opaque namespace that exists, and may still be terminating.
     MayBeTerminating,
-    /// A new claim has the key now. The text is the name of the old claim's volume.
+    /// The PersistentVolumeClaim was deleted, and a new one has its key. The text is the name of the old claim's
+    /// volume; `None` if that is unknown or the claim was unbound.
     ClaimMadeAgain(Option<String>),
     /// The write would change the binding of a claim or a volume.
     Rebound,
-    /// Another Service or Node uses the address. The text is its namespace and name.
+    /// Another Service or Node uses the address. The text is that object's namespace, if any, and name.
     AddressTaken(UniqueAddress, String),
     RetiredKey(EncryptionKey),
     Plaintext,
@@ -64,12 +67,12 @@ pub enum LeftOutReason {
     Refused(ApiRefusal),
     /// The undo would delete a namespace, a definition, a volume, a claim, or an owner of one.
     ContainsData,
-    /// A newer record of the Helm release, which has this number, stays.
+    /// The Helm release has a newer record that the undo does not change. The number is that record's Helm revision.
     NewerRelease(u64),
-    /// The record would go back to a version from the middle of a run of Helm.
+    /// The Helm release record would go back to a version that Helm wrote in the middle of an operation.
     UnfinishedRelease,
-    /// The chosen change of the object with this key cannot be undone, and that object may need the left-out one as it
-    /// is now.
+    /// The undo would delete this object or overwrite this Helm record, but another object may still need it, because
+    /// that object's change cannot be undone. The field is the other object's key.
     MayBeNeeded(Bytes),
     /// The workload needs the volume claim with this key, which is gone.
     ClaimGone(Bytes),
@@ -83,7 +86,8 @@ pub enum LeftOutReason {
 }
 
 impl ObjectFacts {
-    /// The reason to leave the object to Kubernetes, unless the user names it.
+    /// Returns the reason why Kubernetes itself maintains this object, so that an undo skips it unless the user names
+    /// it. Returns `None` if Kubernetes does not.
     pub(super) fn why_left_out(&self, folder: &str, kind: ActionKind) -> Option<LeftOutReason> {
         Some(match self.upkeep(folder, kind)? {
             Upkeep::Ephemeral(Ephemeral::Event) => LeftOutReason::Event,
@@ -114,12 +118,12 @@ impl ObjectFacts {
     }
 }
 
-/// Why a key is not written, and what to do about it. All parts are escaped.
+/// Why a key is not written, and what to do about it. All fields are escaped for printing.
 #[derive(Clone, Debug)]
 pub struct Explanation {
     pub key: String,
     pub cause: String,
-    /// The advice for the command line. It may be empty.
+    /// What the user can do next, in terms of command-line flags and commands. It may be empty.
     pub advice: String,
 }
 
@@ -223,7 +227,8 @@ impl LeftOutReason {
         matches!(self, Self::Event | Self::Lease | Self::Repaired | Self::Controlled(_) | Self::Finished)
     }
 
-    /// True if a living object keeps the change that was to be undone.
+    /// True if this reason leaves the object with the change that was to be undone. The plan then keeps the objects
+    /// that it may need (see `MayBeNeeded`).
     pub(super) fn keeps_change(&self) -> bool {
         matches!(
             self,
@@ -273,12 +278,12 @@ impl UndoPlan {
         self.explained(LeftOutReason::is_withheld)
     }
 
-    /// The keys that others have overwritten since, so that nothing is left to undo.
+    /// Explains each key whose change a later write has replaced, so that nothing is left to undo.
     pub fn spared_keys(&self) -> impl Iterator<Item = Explanation> {
         self.explained(LeftOutReason::is_spared)
     }
 
-    /// The keys whose old values cannot be read.
+    /// Explains each key that cannot be restored because its history is missing or corrupt.
     pub fn lost_keys(&self) -> impl Iterator<Item = Explanation> {
         self.lost.iter().map(|(key, why)| why.explain(key))
     }
@@ -302,7 +307,8 @@ impl UndoPlan {
         !changes.keys.is_empty() && self.lost.is_empty() && !self.left_out.iter().any(stays)
     }
 
-    /// The keys that are left out, but neither withheld nor spared.
+    /// Explains each key that is skipped for an expected reason: events, leases, `--except` keys, and objects that
+    /// Kubernetes maintains or cleans up. These are the left-out keys that are neither withheld nor spared.
     pub fn left_out_keys(&self) -> impl Iterator<Item = Explanation> {
         self.explained(|why| why.of_many("").is_some())
     }
@@ -348,7 +354,7 @@ pub enum LossReason {
 }
 
 impl LossReason {
-    /// The reason for a change whose old or new value cannot be read.
+    /// Returns why the old or the new value of `change` cannot be read.
     pub(super) fn of_unreadable(change: &pb::Change) -> LossReason {
         if change.before_is_not_kept || change.after_is_not_kept {
             LossReason::ValueNotKept
