@@ -1,4 +1,4 @@
-//! The marker file of an in-place migration that a member has made together with others.
+//! The marker file that a member writes when it migrates etcd's data directory in place, together with other members.
 //!
 //! Line 1 has the term and the index of etcd's last entry. Line 2 has etcd's members in JSON; 0.3.0 did not write it.
 

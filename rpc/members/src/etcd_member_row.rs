@@ -1,4 +1,4 @@
-//! A member in the JSON of etcd's database file.
+//! One member, in the JSON form in which etcd stores members in its database file.
 
 use cluster::MemberRow;
 use serde::{Deserialize, Serialize};

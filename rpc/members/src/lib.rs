@@ -1,5 +1,5 @@
-//! A server alone or as one member of several: its start, its connections to the others, and the calls that need the
-//! leader.
+//! Runs a server as a single node or as a cluster member: its start, its connections to peers, and the calls that need
+//! the leader.
 //!
 //! The crate `cluster` runs Raft and makes the decisions, without sockets. This crate gathers the facts for those
 //! decisions, and acts on them.
@@ -34,7 +34,7 @@
 //! - **A database file is corrupt.** The member restarts, and fetches a snapshot under the same id
 //!   (`start/restart_order.rs`). If it can still serve, it first waits for the leader, which permits one member at a
 //!   time to leave (`running/leave.rs`). A failed read starts this: `RequestErrors` in `rpc/state` records the
-//!   corruption, and `corrupt_row_to_resync` in `server/src/process/life.rs` waits for that record and orders the
+//!   corruption, and `corrupt_row_to_resync` in `server/src/process/life.rs` waits for that record and requests the
 //!   restart. The new process then fetches the snapshot (`start/bootstrap/fetch.rs`).
 //! - **A directory or its WAL is lost.** With `--rejoin`, the leader swaps the member for a learner with a new id
 //!   (`start/rejoin/`).

@@ -45,7 +45,7 @@ impl MarkerFile {
         self.write(dir, &lines.concat())
     }
 
-    /// Reads ids in hex. A missing file gives an empty set. Errors: also `Corrupt`.
+    /// Reads member ids in hex, one per line. A missing file gives an empty set. Errors: `Corrupt` for any other line.
     pub(super) fn read_ids(self, dir: &Path) -> Result<BTreeSet<MemberId>, Error> {
         let no_id =
             |line| Error::corrupt(self.path(dir).display().to_string(), format!("{line:?} is no id of a member"));

@@ -1,7 +1,8 @@
 //! The ids of members that `--rejoin` and `resize` add.
 //!
-//! The table has no field for "promote this learner", and older releases could not read a new one. So the id is the
-//! flag: the lower half of a *marked* id is a hash of its upper half. One random id in four billion is marked too.
+//! The table of members has no field for "promote this learner", and older releases could not read a new one. So the id
+//! is the flag: the lower half of a *marked* id is a hash of its upper half. One random id in four billion is marked
+//! too.
 
 use cluster::MemberTable;
 use storage::MemberId;
@@ -10,7 +11,7 @@ use super::settings::short_hash;
 
 const LOWER_HALF: u64 = 0xffff_ffff;
 
-/// What a new member is to become.
+/// Whether a new member is meant to become a voter, or to stay a learner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     /// A voter. It begins as a learner, unless it is an initial member.
@@ -31,13 +32,13 @@ pub(super) fn is_marked(id: MemberId) -> bool {
     id == marked(id.0)
 }
 
-/// The marked id that has the same upper half as `number`.
+/// Returns the id with the upper 32 bits of `number` whose lower 32 bits mark a learner for automatic promotion.
 pub(super) fn marked(number: u64) -> MemberId {
     let upper = number & !LOWER_HALF;
     MemberId(upper | short_hash(&upper.to_be_bytes()) & LOWER_HALF)
 }
 
-/// The random number in a new directory, from which its member id is derived.
+/// A random number that is stored in a new data directory. The directory's member id is derived from it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct IdSeed(pub(super) u64);
 
@@ -52,7 +53,7 @@ impl IdSeed {
         ids.find(|id| !table.removed.contains(id) && table.published(*id).is_none()).expect("a table is finite")
     }
 
-    /// The directory's id in a cluster that is yet to be bootstrapped.
+    /// Derives the directory's member id for a cluster that is yet to be bootstrapped.
     pub(super) fn initial_member_id(self) -> MemberId {
         self.id(Role::Voter, &MemberTable::default())
     }

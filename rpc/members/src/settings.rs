@@ -15,9 +15,10 @@ use storage::MemberId;
 /// The flags that decide between a single node and a member.
 #[derive(Clone, Debug)]
 pub struct NodeFlags {
-    /// Whether this is a member of a cluster; `None` leaves that to the directory.
+    /// True to run as a Raft member, false to run as a single node. With `None`, the data directory's contents decide.
     pub replicated: Option<bool>,
-    /// True if a keyspace must be there already: an empty directory may be a volume that is not mounted.
+    /// `--initial-cluster-state=existing`: never create an empty store, because an empty directory may be a volume that
+    /// is not mounted.
     pub must_exist: bool,
     /// `--force-new-cluster`, which a single node obeys even if `member` is invalid.
     pub forces: bool,
@@ -26,8 +27,8 @@ pub struct NodeFlags {
     /// The error message with which a new directory refuses to start. Set if `--initial-cluster` names only other
     /// servers.
     pub unlisted: Option<String>,
-    /// An error message. Set if `--initial-cluster` names several peers, but the flags do not make this server a member
-    /// of a cluster with them.
+    /// A message that says that `--initial-cluster` names several peers, but that the flags do not make this server a
+    /// member of their cluster. A directory without data refuses to start with it; an existing single node logs it.
     pub stray_peers: Option<String>,
     /// The settings for a member, or why the flags are invalid for one. A single node ignores the error.
     pub member: Result<MemberSettings, String>,
@@ -49,21 +50,22 @@ impl NodeFlags {
 #[derive(Clone, Debug)]
 pub struct MemberSettings {
     pub name: String,
-    /// The sorted peer URLs of each name, this member's included. Only a directory without data uses them.
+    /// `--initial-cluster`: each member's name with its sorted peer URLs, this member's included. Once the directory
+    /// has data, the stored table of members applies instead.
     pub initial_cluster: BTreeMap<String, Vec<String>>,
     /// This member's advertised peer URLs, sorted.
     pub peer_urls: Vec<String>,
     /// False if the peer URLs are etcd's default. The default is not compared with a member's stored URLs.
     pub are_peer_urls_given: bool,
     pub token: String,
-    /// A directory without data joins the others instead of bootstrapping a cluster with them.
+    /// True if a directory without data joins a running cluster instead of bootstrapping a new one.
     pub joins: bool,
     /// `--rejoin`: a server with an empty or unusable directory asks the other members for an id in their cluster.
     pub rejoins: bool,
     /// The cluster id, member id and table of members for a new directory, once the start has found them.
     pub member_entry: Option<MemberEntry>,
     pub force_new_cluster: bool,
-    /// Why no empty cluster may be bootstrapped, once the start has found a reason.
+    /// The error message that refuses to bootstrap an empty cluster; `None` until the start finds a reason to refuse.
     pub bootstrap_refusal: Option<String>,
     pub listen: Vec<Endpoint>,
     pub tls: Option<TlsSettings>,
@@ -73,7 +75,7 @@ pub struct MemberSettings {
     pub election: Duration,
     /// `--avoid-leadership`.
     pub avoids_leadership: bool,
-    /// True if the volume, not `--recent-bytes`, limits the log that is kept for a member that is away.
+    /// True if the volume's free space, not `--recent-bytes`, limits the Raft log that is kept for an absent member.
     pub sizes_log_by_volume: bool,
     /// `--enable-lease-checkpoint`.
     pub checkpoints_leases: bool,
@@ -117,12 +119,12 @@ impl MemberSettings {
         self.election * 3 / 2 + 2 * self.heartbeat
     }
 
-    /// True if every caller at the peer URLs has shown a certificate of the members' CA.
+    /// True if all peer listeners use TLS with a CA file, so that every caller has shown a certificate of that CA.
     pub(super) fn has_mutual_tls(&self) -> bool {
         self.listen.iter().all(|endpoint| endpoint.tls) && self.trust.ca_file.is_some()
     }
 
-    /// This member as `--initial-cluster` should list it.
+    /// Returns this member's `name=URL` pairs in the syntax of `--initial-cluster`.
     pub(super) fn own_entries(&self) -> String {
         self.peer_urls.iter().map(|url| format!("{}={url}", self.name)).collect::<Vec<_>>().join(",")
     }
@@ -153,7 +155,7 @@ pub fn short_hash(bytes: &[u8]) -> u64 {
     u64::from_be_bytes(*digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref().first_chunk().expect("SHA-1 has 20 bytes"))
 }
 
-/// The member entry that a new directory takes: one id in one cluster's table of members.
+/// The identity that a new data directory takes: the cluster id, its member id, and the cluster's table of members.
 #[derive(Clone, Debug)]
 pub struct MemberEntry {
     pub cluster: u64,

@@ -7,7 +7,7 @@ use cluster::guards::defect::Defect;
 use rpc_wire::advice::AFTER_CORRUPTION;
 use storage::dir::StartBan;
 
-/// Why a start ends, for a single node and a member alike. Each reason is one line.
+/// Why a start fails, for a single node and a member alike. Each message is one line.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The flags, the directory or another member forbid the start.
@@ -21,7 +21,7 @@ pub enum StartError {
     Storage(#[from] storage::Error),
     /// A member's files are corrupt or do not match. The advice is shown if there is no automatic remedy.
     Defective { defect: Defect, error: storage::Error, advice: &'static str },
-    /// A member has learnt that it cannot go on.
+    /// The member has left Raft during its start, for example because it was removed or its log has diverged.
     Departed(#[from] Departure),
 }
 

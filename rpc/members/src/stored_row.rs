@@ -9,7 +9,7 @@ use storage::dir::Entry;
 
 use super::marker_file::MarkerFile;
 
-/// etcd's default peer URL, which does not count as the operator's choice.
+/// etcd's default peer URL. `write_if_chosen` does not store it, because the operator has not chosen it.
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
 /// A single node's name and peer URLs. As in etcd, the stored URLs override `--initial-advertise-peer-urls`, while the

@@ -10,10 +10,11 @@ use storage::fs::FileSystem;
 
 use super::membership::Membership;
 
-/// Enough for a minute of writes at 40 MB/s, with the overhead of their entries. An entry weighs 4 KiB or more, so the
-/// index of this log has at most 786,432 entries, which take 24 MiB of memory.
+/// The most Raft log that is kept for absent members: a minute of writes at 40 MB/s, with the entries' overhead. Each
+/// entry counts as at least 4 KiB, so the log's index has at most 786,432 entries, which take 24 MiB of memory.
 const BYTES_MAX: u64 = 3 << 30;
-/// The space that stays free for the ordinary log and a flush. A smaller volume keeps only the ordinary log.
+/// The space that stays free for the Raft log's normal size and a flush. With less, no extra log is kept for absent
+/// members.
 const RESERVE_BYTES: u64 = 2 << 30;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -27,7 +28,7 @@ fn allowance(free: u64, data_bytes: u64) -> u64 {
 }
 
 impl Membership {
-    /// Adjusts the log's size to the free space of this member's volume, until the process ends.
+    /// Keeps adjusting how much Raft log is retained for absent members to the volume's free space.
     pub(crate) async fn size_absence_log(self: Arc<Self>, fs: Arc<dyn FileSystem>) {
         let member = Arc::downgrade(&self);
         let check = move || {

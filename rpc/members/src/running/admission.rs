@@ -80,13 +80,14 @@ fn recency(path: &str, caller: Option<&Caller>) -> Recency {
 }
 
 impl MemberAdmission {
-    /// True if the client would rather try another member than wait for an election.
+    /// True if the request has etcd's `hasleader` header: without a leader, the client wants an error instead of a
+    /// wait.
     pub fn needs_leader(headers: &HeaderMap) -> bool {
         headers.get("hasleader").is_some_and(|value| value == "true")
     }
 
-    /// True if the admission of this call has already waited for all acknowledged writes. A barrier would only ask the
-    /// quorum a second time.
+    /// True if the admission of this call has already waited until all acknowledged writes were applied. The service
+    /// can then skip its own read barrier, which would ask the quorum a second time.
     pub fn has_caught_up(extensions: &Extensions) -> bool {
         extensions.get::<CatchUpFailure>().is_some_and(|failure| failure.0.get().is_none())
     }
@@ -136,7 +137,7 @@ impl MemberAdmission {
         let is_leaderless = || member.standing().leader.is_none();
         let stranger = (!is_admitted).then_some(Caller::Nobody);
         let failure = match recency(request.uri().path(), request.extensions().get().or(stranger.as_ref())) {
-            // The call is refused at once, also if a leader appears before `admit`.
+            // Record the refusal now, so that `admit` returns it even if a leader is elected in between.
             Recency::Required if MemberAdmission::needs_leader(request.headers()) && is_leaderless() => {
                 request.extensions_mut().insert(CatchUpFailure(Arc::new(status::leaderless().into())));
                 return None;
@@ -161,7 +162,7 @@ impl MemberAdmission {
                     return;
                 }
             } else if timeout(time_limit, caught_up).await.is_err() {
-                // The call is authorized by this member's own state.
+                // The catch-up has timed out, so `admit` authorizes the call with the local users and roles.
                 return;
             }
             if let Some(token) = unseen {

@@ -1,4 +1,5 @@
-//! Exchanges backup reports between members: the timeline, their settings, and the leader's progress.
+//! Exchanges backup reports between members. A report has the backup's timeline, a hash of the member's backup
+//! settings, and the leader's upload progress.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +19,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A summary of the other members' reports in one exchange. A single node gets no reports.
 #[derive(Debug, Default)]
 pub struct PeerBackups {
-    /// True if another member serves or knows a timeline, so that this is not the store's first start.
+    /// True if another member has served clients or knows a backup timeline, so this is not the store's first start.
     pub is_store_known: bool,
     /// True if another member leads, and writes the backup.
     pub has_writer: bool,
@@ -27,7 +28,7 @@ pub struct PeerBackups {
 }
 
 impl Node {
-    /// Exchanges reports with all members that answer.
+    /// Exchanges backup reports with the other members, and summarizes the answers.
     pub async fn exchange_backup_reports(&self) -> PeerBackups {
         let Node::Member(member) = self else { return PeerBackups { has_quorum: true, ..PeerBackups::default() } };
         let exchange = async |id: MemberId| Some((id, member.exchange_backup_report(id).await?));
@@ -42,7 +43,8 @@ impl Node {
         }
     }
 
-    /// Makes the leader upload all changes, and waits for it. Returns the backup's revision, or a one-line error.
+    /// Makes the leader upload all changes, as a full snapshot if `full`, and waits for the upload. Returns the
+    /// backup's revision, or a one-line error.
     pub async fn back_up_now(&self, backup: &SharedBackupState, full: bool) -> Result<Revision, String> {
         let Node::Member(member) = self else { return backup.back_up_now(full).await };
         let leader = member.standing().leader.ok_or("the cluster has no leader")?;

@@ -33,12 +33,14 @@ use crate::protocol::PeerGreeting;
 
 /// The revision of a keyspace to which no key was ever written.
 const UNWRITTEN: Revision = Revision(1);
-/// For this long, a keyspace that began empty gives way to a cluster. After that, a stray call must not stop it.
+/// For this long after it was opened empty, a keyspace stops serving if a cluster expects a member at its peer URLs.
+/// Later it stops only if it is still empty, so that a misdirected call cannot stop a store in use.
 const NEW_FOR: Duration = Duration::from_secs(3600);
 
 static STRAY_CALL: RareLine = RareLine::new();
 
-/// The keyspace that this server serves, with the facts that decide whether it gives way. Its methods may fsync.
+/// The served keyspace, with the facts that decide whether it must stop serving because a cluster expects a member at
+/// its peer URLs. Its methods may fsync.
 #[derive(Debug)]
 pub(crate) struct ServedKeyspace {
     keyspace: Keyspace,
@@ -46,7 +48,7 @@ pub(crate) struct ServedKeyspace {
     identity: ServerIdentity,
     /// When the keyspace was opened empty; `None` if it had keys at the start.
     began_empty: Option<Instant>,
-    /// The reason, once it has given way.
+    /// The message that says why this keyspace must not be served. Set by `give_way`.
     displaced: OnceLock<String>,
 }
 
@@ -66,8 +68,8 @@ impl ServedKeyspace {
         self.keyspace.revision() <= UNWRITTEN && !self.keyspace.server().access().is_enabled()
     }
 
-    /// Handles a call from another cluster. Gives way if the keyspace is new and `greeting` has this server's token and
-    /// name, and returns the reason. Otherwise only warns, and returns `None`.
+    /// Handles a call from another cluster. If the keyspace is new and `greeting` has this server's token and name,
+    /// bans later starts and returns the reason to stop serving. Otherwise only warns, and returns `None`.
     pub(super) fn hear_other_cluster(&self, greeting: &PeerGreeting) -> Option<String> {
         self.hear(greeting, self.identity.kinship(greeting))
     }
@@ -87,7 +89,7 @@ impl ServedKeyspace {
         None
     }
 
-    /// Keeps later starts from serving the directory, and returns the reason.
+    /// Writes the marker file that forbids later starts on this directory, and returns the reason to stop serving.
     pub(super) fn give_way(&self, greeting: &PeerGreeting) -> String {
         let write_marker = || {
             let path = Entry::LostLog.path(&self.dir);
@@ -102,7 +104,7 @@ impl ServedKeyspace {
     }
 }
 
-/// Why this server must not serve, in one line.
+/// Builds the one-line error for a server at whose peer URLs the sender of `greeting` expects one of its members.
 pub(crate) fn reason(greeting: &PeerGreeting) -> String {
     format!(
         "{}, and this directory lacks that member's data; mount its volume, or remove the member, add it again, and \

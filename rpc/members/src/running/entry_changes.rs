@@ -23,7 +23,7 @@ use rpc_auth::Passwords;
 /// is limited, because that successor may be lost too.
 const SUCCESSOR_ELECTIONS: u32 = 120;
 
-/// The learner that last replaced a voter on this leader, and when. The lock is held during a swap.
+/// The learner that last replaced a voter on this leader, and when. The lock is held during each replacement.
 static LAST_SUCCESSOR: Mutex<Option<(MemberId, Instant)>> = Mutex::const_new(None);
 
 impl Membership {
@@ -71,7 +71,8 @@ impl Membership {
         }
     }
 
-    /// Authorizes `resize`. With authentication on, it needs a member's certificate, or the password of a root user.
+    /// Authorizes `resize`. This member must run with `--rejoin`. With authentication on, the caller also needs a
+    /// member's certificate, or the password of a root user.
     async fn check_resize(
         &self,
         login: Option<Login>,
@@ -140,8 +141,8 @@ impl Membership {
         Ok(table)
     }
 
-    /// Checks that the successor answers at the old member's peer URLs. A server elsewhere that only has the same flags
-    /// must not replace a member that is merely down.
+    /// Checks that the server that is to become the member `new` answers at the peer URLs of the member `old`. A server
+    /// elsewhere that only has the same flags must not replace a member that is merely down.
     async fn check_successor(&self, old: MemberId, new: MemberId) -> Result<(), String> {
         let table = self.view().table;
         let urls = &table.members.get(&old).ok_or_else(|| explain(ChangeRefusal::NotFound))?.peer_urls;

@@ -1,4 +1,5 @@
-//! Erases the bytes of forgotten versions from the files of this server, or of every member.
+//! Erases the bytes of key versions that `forget` or a compaction has dropped, from the files of this server or of
+//! every member.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::protocol::{PeerAnswer, PeerQuestion};
 use rpc_state::state::ServerState;
 
 static ERASING: Semaphore = Semaphore::const_new(1);
-/// How long a member may take. Most of it is the defragmentation of its database file.
+/// How long to wait for one member's erasure. Most of that time is the defragmentation of its database file.
 const ERASURE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// Erases forgotten versions from this server's files. Returns the files that may still have the bytes, each with the
@@ -75,7 +76,8 @@ impl Membership {
         }
     }
 
-    /// Runs the erasure on this member, after it has caught up and so knows what was forgotten.
+    /// Catches up, to learn which versions were forgotten, and erases them from this member's files. Returns the files
+    /// and folders that may still have the bytes.
     pub(super) async fn erase(&self) -> Vec<String> {
         match self.in_time(self.keyspace.replica().caught_up()).await {
             Ok(Ok(())) => [erase_here(&self.keyspace, &self.server).await, kept_folders(&self.dir)].concat(),

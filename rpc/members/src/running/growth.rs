@@ -20,7 +20,7 @@ pub(super) struct Addition {
     pub(crate) reply: oneshot::Sender<Result<MemberTable, Status>>,
 }
 
-/// What a single node passes on when it becomes a member.
+/// The state that a single node keeps when it is reopened as a Raft member: its peer URLs and auth tokens.
 #[derive(Clone, Debug)]
 pub struct Inheritance {
     /// The node's peer URLs, as `MemberList` showed them.
@@ -33,7 +33,7 @@ pub struct Inheritance {
 pub struct Growth {
     pub inheritance: Inheritance,
     pub(super) first: Addition,
-    /// Calls that reach the single node before its connections end.
+    /// Further `MemberAdd` calls, which reach the single node before its connections are closed.
     pub(super) later: mpsc::Receiver<Addition>,
 }
 

@@ -1,4 +1,4 @@
-//! Gives the members' health to `HealthRules`, and executes what they decide.
+//! Periodically passes the members' health to `HealthRules`, and executes the actions that it returns.
 
 use std::sync::Arc;
 
@@ -26,20 +26,21 @@ pub(super) fn disk_trouble(keyspace: &Keyspace) -> Option<String> {
 }
 
 impl Membership {
-    /// The reason why this member is out of service, if it is.
+    /// Returns why this member is stalled (cannot log or apply writes); `None` if it is not.
     pub fn stall(&self) -> Option<Stall> {
         *self.stall.borrow()
     }
 
-    /// The reason that probes, `status` and the stall metric report. It also covers faults that do not take the member
-    /// out of service: a troubled disk, and writes that do not commit.
+    /// Returns the fault that health probes, `status` and the stall metric report; `None` if there is none. It also
+    /// covers faults that do not take the member out of service: a troubled disk, and writes that do not commit.
     pub(super) fn stall_reason(&self) -> Option<String> {
         let stall = || self.stall().map(|stall| stall.to_string());
         let blockage = || self.handle.write_blockage().map(|blockage| blockage.to_string());
         disk_trouble(&self.keyspace).or_else(stall).or_else(blockage)
     }
 
-    /// Refuses a call during a stall, if another member serves. Otherwise the call waits, as on a single node.
+    /// Returns an error if this member is stalled and another voter serves, so that the client goes there. If no other
+    /// voter serves, the call is let through and waits, as on a single node.
     pub(super) fn check_not_stalled(&self) -> Result<(), Status> {
         match self.stall() {
             Some(stall) if self.with_health_table(|table| table.does_another_serve()) => Err(self.stall_refusal(stall)),
@@ -57,7 +58,8 @@ impl Membership {
         }
     }
 
-    /// The term and leader for clients and metrics. A stalled leader names no leader: it may have been replaced.
+    /// Returns the term and leader that clients and metrics see. A stalled leader reports no leader, because it may
+    /// have been replaced.
     pub(super) fn shown_standing(&self) -> Standing {
         let standing = self.standing();
         let is_doubtful = standing.leader == Some(self.id()) && self.stall().is_some();
@@ -106,7 +108,7 @@ impl Membership {
             let actions = self.with_health_table(|table| {
                 is_at_rest =
                     last_applied.replace(table.own.applied) == Some(table.own.applied) && table.is_healthy(table.id);
-                // The other members' puts are filling this volume. Probe them now to learn their free space.
+                // Replicated puts fill this volume too. Probe the peers now, because the rules need their free space.
                 if table.own.free_space != FreeSpace::Enough {
                     self.peers.hasten_probes();
                 }

@@ -27,8 +27,9 @@ pub(crate) struct GracePeriod {
 }
 
 impl MemberSettings {
-    /// This member's grace period: two election timeouts for a leader to step down, as in etcd, and two heartbeats for
-    /// the age of the last confirmation. It is zero with checkpoints, which would count it as part of a lease's age.
+    /// Returns the time that this member, as a new leader, adds to every lease: two election timeouts for the old
+    /// leader to step down, as in etcd, and two heartbeats for the age of its last quorum confirmation. It is zero with
+    /// lease checkpoints, which would count it as part of a lease's age.
     pub(crate) fn lease_grace(&self) -> Duration {
         if self.checkpoints_leases { Duration::ZERO } else { 2 * (self.election + self.heartbeat) }
     }
@@ -62,7 +63,8 @@ impl Membership {
         }
     }
 
-    /// Asks the quorum to confirm this leader, and returns the new window; `None` if it did not lead throughout.
+    /// Confirms the leadership with a ReadIndex request. Returns the window in which this leader may renew leases
+    /// without its quorum; `None` if the request failed or the leadership was lost meanwhile.
     async fn confirm_quorum(&self) -> Option<GracePeriod> {
         let term = self.standing().term;
         let asked = Instant::now();
@@ -78,7 +80,8 @@ impl Membership {
         Some(GracePeriod { term, end: asked + grace, wall_end: wall_asked + grace })
     }
 
-    /// The shortest grace period of all members. It is zero if one is unknown, and for a lone member, which needs none.
+    /// Returns the shortest lease grace period of all members. It is zero if a member's period is unknown, and in a
+    /// cluster of one, which needs none.
     fn shortest_grace(&self) -> Duration {
         let announced = self.others().into_iter().map(|id| self.peers.lease_grace_of(id).unwrap_or_default());
         announced.min().unwrap_or_default().min(self.peers.settings.lease_grace())
@@ -94,7 +97,8 @@ impl Membership {
         self.handle.set_lease_grace(announced.fold(self.peers.settings.lease_grace(), Duration::max));
     }
 
-    /// True while a window is open. It stays open when the leader steps down, but not when it hears of a later term.
+    /// True while this member may renew leases without its quorum. Stepping down does not end that window, but hearing
+    /// of a later term does.
     pub(super) fn is_in_grace_period(&self) -> bool {
         let Some(window) = *self.grace_period.borrow() else { return false };
         window.term == self.handle.newest_term() && Instant::now() < window.end && SystemTime::now() < window.wall_end

@@ -1,4 +1,5 @@
-//! A member with a corrupt row leaves service for a snapshot transfer only with the leader's permission.
+//! A member with a corrupt row in its database file leaves service for a snapshot transfer only with the leader's
+//! permission.
 //!
 //! The leader permits one member at a time, while all other voters are healthy and form a quorum. If no snapshot
 //! arrives, the member retries after 10 minutes.

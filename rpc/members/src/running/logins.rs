@@ -61,7 +61,7 @@ impl Membership {
         }
     }
 
-    /// Stores the tokens that another member has sent.
+    /// Stores the auth tokens that another member has sent. Returns `None`, and stores none, if catching up fails.
     pub(super) async fn keep_tokens(&self, tokens: Vec<(String, Caller)>) -> Option<()> {
         // Catch up first, so that no call finds a token whose user this member does not know yet.
         self.keyspace.replica().caught_up().await.ok()?;

@@ -1,4 +1,4 @@
-//! A running member, as the services see it.
+//! A running Raft member, as the gRPC services use it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -31,10 +31,11 @@ use rpc_auth::Tokens;
 use rpc_state::metrics::Role;
 use rpc_state::state::ServerState;
 
-/// A call waits this long for a quorum, and two election timeouts more, as in etcd.
+/// A call waits for a quorum for this long plus two election timeouts, as in etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The longest time that a stopping leader waits for its successor. Requests and the flush need the rest of the stop.
+/// The longest time that a stopping leader waits for a new leader. The rest of the shutdown time is needed for open
+/// requests and the flush.
 const STEP_DOWN_MAX: Duration = Duration::from_secs(1);
 
 /// A running member.
@@ -48,19 +49,21 @@ pub struct Membership {
     pub(crate) server: Arc<ServerState>,
     pub(crate) dir: PathBuf,
     pub(crate) served: Arc<ServedKeyspace>,
-    /// True from a resync after a state difference until a comparison finds the new state sound.
+    /// True from a resync that a state difference has caused until a quorum confirms the new state. If the member is
+    /// outvoted again meanwhile, it leaves Raft.
     pub(crate) is_on_probation: AtomicBool,
     pub(crate) leave_permits: Mutex<LeavePermits>,
-    /// The leader that granted the last renewal.
+    /// The member that, as leader, answered the last lease renewal. The next renewal asks it first.
     pub(crate) last_renewer: Mutex<Option<MemberId>>,
-    /// Set while this leader waits for an overdue confirmation of its quorum.
+    /// The window in which this leader may renew leases without its quorum. `None` unless a ReadIndex confirmation of
+    /// its leadership is overdue.
     pub(crate) grace_period: watch::Sender<Option<GracePeriod>>,
     pub(crate) started: Instant,
     /// True if a NOSPACE alarm stays until an operator clears it.
     pub(crate) has_sticky_alarms: bool,
     pub(crate) stall: watch::Sender<Option<Stall>>,
     pub(crate) readiness: watch::Sender<Readiness>,
-    /// Hashes the keys at a revision. Blocks.
+    /// Hashes all keys at the given revision, for a comparison between members; `None` if that fails. Blocks.
     pub(crate) hash: fn(&Keyspace, i64) -> Option<KeysHash>,
 }
 
@@ -73,12 +76,12 @@ impl Membership {
         self.view().table.members.keys().copied().filter(|id| *id != self.id()).collect()
     }
 
-    /// Term, leader and members now.
+    /// Returns the current term, leader and table of members.
     pub fn view(&self) -> ClusterView {
         self.view.borrow().clone()
     }
 
-    /// Term and leader now.
+    /// Returns the current term and leader.
     pub fn standing(&self) -> Standing {
         self.view.borrow().standing
     }
@@ -127,7 +130,7 @@ impl Membership {
         self.ask_leader(PeerQuestion::Change(id, change), pick).await.map_err(|refusal| self.explain(refusal))
     }
 
-    /// The status for a refused change. If voters are unhealthy, it names them.
+    /// Builds the gRPC error for a refused membership change. For `Unhealthy`, it names the unhealthy voters.
     fn explain(&self, refusal: ChangeRefusal) -> Status {
         let unwell: Vec<_> = self.with_health_table(|table| {
             table.members.voters().filter(|id| !table.is_healthy(*id)).map(|id| self.peers.label(id)).collect()
@@ -175,11 +178,12 @@ impl Membership {
         let name = self.peers.settings.name.clone();
         let directory = self.peers.own.directory;
         let own = Publication { name, client_urls, directory, log_version: LOG_VERSION };
-        // Reads fail once the member has departed. The keyspace's failure then gives the better error message.
+        // `arrival` gives `None` if the member leaves Raft. The keyspace's failure is then reported, because it has a
+        // better message than the failed catch-up.
         let arrival = async {
             self.keyspace.replica().caught_up().await.ok()?;
             if self.compare_state_at_start().await == Verdict::Outvoted {
-                // The member departs to fetch a snapshot, and must not serve meanwhile.
+                // A quorum has a different state, so this member is leaving Raft and must not serve.
                 return None;
             }
             if self.handle.store().table().published(self.id()) == Some(&own) {
@@ -195,7 +199,7 @@ impl Membership {
         }
     }
 
-    /// Hands the leadership to a member, and waits until it leads.
+    /// Transfers the leadership to the voter `to`, and waits until `to` leads.
     pub async fn move_leader(&self, to: MemberId) -> Result<(), Status> {
         if !self.leads() {
             return Err(status::change_needs_leader());
@@ -205,7 +209,7 @@ impl Membership {
         self.in_time(self.until(|view| view.standing.leader == Some(to))).await.map_err(|error| status::of(&error))
     }
 
-    /// Hands the leadership on before a stop, which spares the others an election.
+    /// Transfers the leadership before a shutdown, so that the others need not wait for an election timeout.
     pub async fn step_down(&self) {
         if self.leads() && self.view().table.voters().count() > 1 {
             self.handle.hand_over(None).await;
@@ -264,7 +268,7 @@ impl Membership {
         }
     }
 
-    /// Logs and counts the changes of leader and voters.
+    /// Logs and counts leader changes, and warns when the number of voters becomes even. Never returns.
     pub(crate) async fn report(self: Arc<Self>) {
         let mut before = ClusterView::default();
         loop {

@@ -1,4 +1,4 @@
-//! The one seam between a single node and a member: every call that differs between the two.
+//! `Node` hides whether a server is a single node or a Raft member. It has every call that differs between the two.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ impl Node {
         }
     }
 
-    /// Term and leader now.
+    /// Returns the current term and leader. A stalled leader reports no leader.
     pub fn standing(&self) -> Standing {
         match self {
             Node::Single(single) => single.standing(),
@@ -74,7 +74,7 @@ impl Node {
         matches!(self, Node::Member(member) if member.is_learner())
     }
 
-    /// The members, as far as this server knows.
+    /// Returns this server's local copy of the table of members, which may be stale.
     pub fn table(&self) -> MemberTable {
         match self {
             Node::Single(single) => single.table(),
@@ -90,8 +90,8 @@ impl Node {
         }
     }
 
-    /// The size that `Status` reports. A member's log is left out, as etcd leaves its WAL out: it is kept for members
-    /// that lag, so `defrag` cannot free it.
+    /// Returns the database size for the `Status` RPC. A member's Raft log is left out, as etcd leaves its WAL out: it
+    /// is kept for members that lag, so `defrag` cannot free it.
     pub fn db_size(&self, status: &storage::Status) -> u64 {
         match self {
             Node::Single(_) => status.size_bytes,
@@ -109,7 +109,7 @@ impl Node {
         }
     }
 
-    /// Refuses a call that needs the log, if this is a stalled member and another one serves.
+    /// Returns an error if this is a stalled member and another voter serves. Call it before work that needs the log.
     pub fn check_not_stalled(&self) -> Result<(), Status> {
         if let Node::Member(member) = self { member.check_not_stalled() } else { Ok(()) }
     }
@@ -154,7 +154,7 @@ impl Node {
         }
     }
 
-    /// Hands the leadership to a member, and waits until it leads.
+    /// Transfers the leadership to the voter `to`, and waits until `to` leads.
     pub async fn move_leader(&self, to: MemberId) -> Result<(), Status> {
         match self {
             Node::Single(single) if to == single.id => Ok(()),
@@ -218,7 +218,7 @@ impl Node {
         })
     }
 
-    /// The reason why this server is out of service, if it is.
+    /// Returns why this server cannot process writes, such as a stalled disk; `None` if there is no such fault.
     pub fn stall(&self) -> Option<String> {
         match self {
             Node::Single(single) => disk_trouble(&single.keyspace),
@@ -226,17 +226,18 @@ impl Node {
         }
     }
 
-    /// Returns a message that names the peers that cannot call this member yet, while its readiness waits for them.
+    /// Returns a message that names the peers that cannot call this member yet; `None` unless readiness waits for them.
     pub fn awaited_callers(&self) -> Option<String> {
         if let Node::Member(member) = self { member.awaited_callers() } else { None }
     }
 
-    /// True if this member knows that no other member serves.
+    /// True if this member knows that too many voters are down or leaderless for a quorum. False for a single node.
     pub fn is_quorum_missing(&self) -> bool {
         matches!(self, Node::Member(member) if member.is_quorum_missing())
     }
 
-    /// The reason why a member refuses puts although no alarm is raised, if it does.
+    /// Returns a warning if this member refuses puts because its own volume is nearly full, which needs no NOSPACE
+    /// alarm. Returns `None` otherwise, and for a single node.
     pub fn volume_shortage(&self) -> Option<&'static str> {
         matches!(self, Node::Member(member) if member.keyspace.maintenance().is_volume_short()).then_some(VOLUME_SHORT)
     }
@@ -262,7 +263,7 @@ impl Node {
         Ok(session)
     }
 
-    /// Makes a valid token void, here and at the members that answer.
+    /// Revokes the auth `token` on this server and on the members that answer. Ignores an invalid token.
     pub async fn revoke_token(&self, token: &str) {
         if self.tokens().caller(token).is_none() {
             return;
@@ -311,7 +312,7 @@ impl Node {
         Ok(())
     }
 
-    /// Resolves when a single node is asked to add a member.
+    /// Waits until a single node receives `MemberAdd`, and returns the pending calls. Never resolves on a member.
     pub async fn growth(&self) -> Growth {
         match self {
             Node::Single(single) => single.growth().await,
@@ -319,7 +320,7 @@ impl Node {
         }
     }
 
-    /// Prepares a single node for being opened again as a member.
+    /// Makes a single node refuse linearizable reads and close its peer ports, before it is reopened as a member.
     pub async fn retire(&self) {
         if let Node::Single(single) = self {
             single.retire().await;
@@ -335,7 +336,7 @@ impl Node {
         }
     }
 
-    /// Hands the leadership on before a stop.
+    /// Transfers the leadership before a shutdown, if this member leads.
     pub async fn step_down(&self) {
         if let Node::Member(member) = self {
             member.step_down().await;

@@ -1,4 +1,4 @@
-//! Finds out that this member runs on a disk from before its cluster grew, shrank or had its members replaced.
+//! Detects that this member runs on an old copy of its data directory, from before a change of the cluster's members.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ const OUTGROWN: &str = "this directory is a copy from before the cluster grew, w
 static CALLED_REMOVED: RareLine = RareLine::new();
 
 impl Membership {
-    /// Stops this member if it is the only voter in its own table of members, and `caller` has a later edition of that
+    /// Stops this member if it is the only voter in its own table of members, and `caller` has a later version of that
     /// table. This member's directory must then be an old copy. Returns true if the member stops.
     pub(super) async fn give_way_to_successor(&self, caller: &PeerGreeting) -> bool {
         // Check the newest table too, because the view may lack a member that this one has just added.

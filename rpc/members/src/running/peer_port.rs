@@ -25,10 +25,10 @@ use crate::settings::MemberSettings;
 use crate::start_error::StartError;
 use crate::transport::listener::{PeerHandler, PeerListener};
 
-/// The longest wait for a call before a new directory serves.
+/// The longest time that a server with a new directory listens for a call from an existing cluster before it serves.
 const CALL_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// The served peer URLs. Dropping it closes them.
+/// A single node's listener at its peer URLs. Dropping it closes the ports.
 #[derive(Debug)]
 pub(crate) struct PeerPort {
     state: Arc<PortState>,
@@ -41,9 +41,9 @@ struct PortState {
     /// The member id that this server's peer URLs and token would give it as an initial member, as etcd computes it.
     initial_member: MemberId,
     is_forced: bool,
-    /// Unset while a new directory waits for calls.
+    /// The open store and its identity, from which peers are answered. Unset while a new directory waits for calls.
     node: OnceLock<ListeningNode>,
-    /// Why this node must not serve, once a cluster has called.
+    /// The reason to stop serving. Set once a cluster turns out to expect one of its members at these peer URLs.
     displaced: watch::Sender<Option<String>>,
 }
 
@@ -94,7 +94,7 @@ impl PeerPort {
             served: ServedKeyspace::new(keyspace, dir, self.state.identity.clone()),
             own: PeerGreeting { cluster: status.cluster, from: status.member, directory, ..PeerGreeting::default() },
             table: MemberTable { removed, ..table },
-            // A conversion leaves this folder behind, empty.
+            // Converting a member to a single node leaves the Raft folder behind, empty.
             has_unknown_past: Entry::Raft.path(dir).exists() && MarkerFile(Entry::RemovedMembers).read(dir)?.is_none(),
         };
         self.state.node.get_or_init(|| node);
@@ -116,7 +116,7 @@ impl PeerPort {
 
 impl PeerHandler for PortState {
     async fn handle(self: Arc<Self>, PeerRequest { greeting, question, .. }: PeerRequest) -> Body {
-        // A marker file may have to be fsynced.
+        // Use a blocking thread, because `answer` may fsync a marker file.
         let answer = tokio::task::spawn_blocking(move || self.answer(&greeting, &question)).await;
         packet(&answer.unwrap_or(PeerAnswer::NotNow)).into()
     }
@@ -136,8 +136,8 @@ impl PortState {
     fn answer(&self, greeting: &PeerGreeting, question: &PeerQuestion) -> PeerAnswer {
         let node = self.node.get();
         if matches!(question, PeerQuestion::IsFounding) {
-            // A blank node answers yes, because it may be an initial member whose `--initial-cluster` lists only
-            // itself.
+            // A node that has never had keys or authentication answers that it is still bootstrapping. It may be an
+            // initial member whose `--initial-cluster` lists only itself.
             return PeerAnswer::IsFounding(node.is_some_and(|node| node.served.is_blank()));
         }
         if greeting.cluster == 0 {
@@ -151,7 +151,7 @@ impl PortState {
             let refusal = node.own.refusal_of(greeting, &node.table, None);
             return PeerAnswer::Refused(refusal.unwrap_or(PeerRefusal::Stranger));
         }
-        // Initial members ask for `Members` before their cluster exists, so that question displaces nobody.
+        // Initial members ask for `Members` before their cluster exists, so that question never stops this node.
         if !matches!(question, PeerQuestion::Members) {
             self.hear(greeting);
         }
@@ -167,7 +167,8 @@ impl PortState {
             }
             None => Some(displacement::reason(greeting)),
             Some(node) if greeting.cluster == node.own.cluster => {
-                // The caller was never removed. So the cluster has grown from this directory, which is an old copy.
+                // The caller has this node's cluster id and is not recorded as removed. So, except in the cases below,
+                // the cluster has grown from this directory, which is an old copy.
                 if node.has_unknown_past || self.is_forced || self.identity.is_drill(greeting) {
                     return displacement::warn_of_stray_call(greeting);
                 }

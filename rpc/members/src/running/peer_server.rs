@@ -1,4 +1,4 @@
-//! The peer URLs: checks who asks, and answers other members.
+//! Serves a member's peer URLs: checks each caller's identity, and answers its request.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ impl PeerHandler for Membership {
 
         let is_newcomer = greeting.cluster == 0
             && matches!(question, PeerQuestion::Members | PeerQuestion::IsFounding | PeerQuestion::Rejoin(_));
-        // Initial members ask for `Members` before their cluster exists, so that question displaces nobody.
+        // Initial members ask for `Members` before their cluster exists, so that question never stops this member.
         if ![0, self.peers.own.cluster].contains(&greeting.cluster) && !matches!(question, PeerQuestion::Members) {
             self.hear_other_cluster(greeting.clone()).await;
         }
@@ -126,7 +126,7 @@ impl Membership {
         self.peers.own.refusal_of(greeting, &self.view().table, heard).or_else(|| self.peers.admit(greeting))
     }
 
-    /// Receives a member's messages, and answers with keep-alives, so that the sender notices a dead connection.
+    /// Receives a peer's Raft messages, and answers with keep-alives, so that the sender notices a dead connection.
     fn listen_and_answer(self: Arc<Self>, greeting: PeerGreeting, packets: PacketStream, reader: &SameTask) -> Body {
         let (answers, waiting) = mpsc::channel(1);
 
@@ -153,7 +153,8 @@ impl Membership {
         Body::from_stream(ReceiverStream::new(waiting).map(Ok::<_, Infallible>))
     }
 
-    /// Delivers a member's messages to Raft until its stream ends, or until the sender is no longer a member.
+    /// Delivers a peer's messages to Raft until its stream ends, or until the peer is no longer a member. Returns the
+    /// last answer for the peer: `NotNow` or the refusal.
     async fn listen(&self, greeting: PeerGreeting, mut packets: PacketStream) -> PeerAnswer {
         let from = greeting.from;
         let mut view = self.view.clone();
@@ -167,7 +168,7 @@ impl Membership {
         };
         self.adopt_longest_grace();
         if is_news {
-            // Start scripts for etcd wait for these words.
+            // Keep etcd's wording, because start scripts wait for this log line.
             info!(member = %self.peers.label(from), "established TCP streaming connection with remote peer");
         }
         let received = self.peers.metrics.peers.received(from);
@@ -182,7 +183,7 @@ impl Membership {
         PeerAnswer::NotNow
     }
 
-    /// Answers a question whose answer is a single packet.
+    /// Answers a peer's request that needs no stream. Returns `NotNow` if this member cannot answer it now.
     pub(crate) async fn answer(&self, question: PeerQuestion) -> PeerAnswer {
         let keyspace = &self.keyspace;
         let answer = match question {

@@ -15,8 +15,8 @@ impl Membership {
     pub(crate) async fn claim_vote(self: Arc<Self>) {
         let id = self.id();
         while is_marked(id) && self.is_learner() {
-            // Wait until the table of members has this directory's id, so that no other directory can vote under this
-            // member id.
+            // First wait until this member has published its data directory's id in the table of members, so that no
+            // other directory can vote under this member id.
             if self.view().table.published(id).is_some() && self.keyspace.replica().caught_up().await.is_ok() {
                 match self.change(id, MemberChange::Promote).await {
                     Ok(_) => return info!("this member has caught up, and is a voter now"),

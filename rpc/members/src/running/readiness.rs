@@ -24,14 +24,14 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// How far a starting member is from being ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Readiness {
-    /// It has not caught up yet.
+    /// The member has not caught up with the leader yet.
     Starting,
     AwaitsCallers,
     Ready,
 }
 
 impl Membership {
-    /// Why this member is not ready, although it serves.
+    /// Returns a message that names the peers that cannot call this member yet; `None` unless readiness waits for them.
     pub(super) fn awaited_callers(&self) -> Option<String> {
         let missing = (*self.readiness.borrow() == Readiness::AwaitsCallers).then(|| self.missing_callers())??;
         Some(format!("waiting until these members can call this one: {missing}"))
@@ -75,7 +75,8 @@ impl Membership {
         self.readiness.send_replace(Readiness::Ready);
     }
 
-    /// Names the voters that answer this member and have not called it, if there are any.
+    /// Returns the names of the voters that answer this member's probes but have never called it; `None` if there are
+    /// none.
     fn missing_callers(&self) -> Option<String> {
         let table = self.view().table;
         let has_tls =

@@ -1,4 +1,4 @@
-//! Raises the revision at the end of a recovery, before the server serves.
+//! Raises the revision of a recovered store before it serves, so that it reuses no revision that clients have seen.
 
 use storage::{Error, Keyspace, RecoveredState, Revision};
 use tracing::info;
@@ -13,7 +13,7 @@ pub(super) async fn finish_recovery(keyspace: &Keyspace) -> Result<(), StartErro
     while let Some(raise) = blocking(keyspace, |keyspace| keyspace.server().raise_revision()).await? {
         match raise.await {
             Ok(revision) => report(revision),
-            // Only the first raise takes effect, so it may be repeated.
+            // Catch up and retry. That is safe, because only the first raise takes effect.
             Err(Error::OutcomeUnknown) => keyspace.replica().caught_up().await?,
             Err(error) => return Err(error.into()),
         }

@@ -20,7 +20,8 @@ use tonic::Status;
 use super::membership::Membership;
 use crate::protocol::{PeerAnswer, PeerQuestion, Renewal};
 
-/// Limits the permission checks, which read a lease's keys. On a hung disk, retries must not use up all threads.
+/// Limits the concurrent permission checks, which read a lease's keys. On a hung disk, retries must not use up all
+/// threads.
 static CHECKS: Semaphore = Semaphore::const_new(4);
 
 impl Membership {
@@ -101,7 +102,7 @@ impl Membership {
         }
     }
 
-    /// True if this member, or one that answers it, has a leader.
+    /// True if this member knows a leader, or another voter reports that it serves.
     pub(super) fn can_reach_leader(&self) -> bool {
         self.standing().leader.is_some() || self.with_health_table(|table| table.does_another_serve())
     }
@@ -129,7 +130,7 @@ impl Membership {
         self.keyspace.replica().caught_up().await.ok()?;
         self.check_renewal(&caller, id).await?;
 
-        // A grant or a revocation may have come between the renewal and this revision.
+        // The lease may have been granted or revoked since the renewal. Refuse if `ttl` contradicts its state now.
         let revision = self.keyspace.revision();
         let exists = self.keyspace.lease_time_to_live(id, false).ok()?.is_some();
         (exists == (ttl > 0)).then_some(Renewal { ttl, revision })

@@ -15,7 +15,7 @@ use super::node::Node;
 use crate::protocol::{MemberCertificate, MemberCondition, MemberProfile, PeerAnswer, PeerQuestion};
 use rpc_state::metrics::build;
 
-/// The outcome of asking a member.
+/// Whether a member has answered the request for its condition, and with what.
 #[derive(Clone, Debug)]
 pub enum Presence {
     Told(MemberCondition),
@@ -24,26 +24,27 @@ pub enum Presence {
         why: String,
         since: Duration,
     },
-    /// It was added, and has never started.
+    /// The member was added to the cluster, and has never started.
     Unstarted,
 }
 
-/// A member in a roll call.
+/// One member's identity and condition, as the web UI lists them.
 #[derive(Clone, Debug)]
 pub struct Attendee {
     pub id: MemberId,
     /// Its name, or its id in hex if it has published none.
     pub name: String,
-    /// Its client URLs, or else its peer URLs.
+    /// Its client URLs, or its peer URLs if it has never started.
     pub urls: Vec<String>,
     pub is_learner: bool,
     pub is_leader: bool,
-    /// True for the member that asks.
+    /// True for this server, which has collected the list.
     pub is_here: bool,
     pub presence: Presence,
     /// Whether the member has `--backup-to`; `None` for a single node, and if the member has not reported it.
     pub has_backup: Option<bool>,
-    /// `None` for a single node, and if the member has not reported it.
+    /// The member's certificates, data limit and shared flags; `None` for a single node, or if it has not reported
+    /// them.
     pub profile: Option<MemberProfile>,
 }
 
@@ -73,7 +74,7 @@ impl MemberProfile {
 }
 
 impl MemberCertificate {
-    /// For each file, the certificate that expires first. `sorted` must be sorted by expiry.
+    /// Returns, for each file, the certificate that expires first. `sorted` must be sorted by expiry.
     pub fn earliest_of(sorted: &[CertificateExpiry]) -> Vec<MemberCertificate> {
         let mut earliest = BTreeMap::new();
         for expiry in sorted {
@@ -89,7 +90,8 @@ impl MemberCertificate {
 }
 
 impl Node {
-    /// Asks all members, and sorts them by name. A hanging member delays the answer only until its probes fail too.
+    /// Returns the condition of every member, sorted by name. A hanging member delays the result by a timeout, but only
+    /// until its health probes have failed too.
     pub async fn roll_call(&self) -> Vec<Attendee> {
         let here = self.keyspace().status().member;
         let leader = self.standing().leader;

@@ -1,4 +1,4 @@
-//! Finds and measures the folders in which a server's old stores lie, for `forget` and `status`.
+//! Finds and measures the folders that hold a server's former stores, for `forget` and `status`.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -41,7 +41,7 @@ pub(super) fn list(dir: &Path) -> io::Result<Vec<SetAsideFolder>> {
         match folder.add_files(&path) {
             Ok(()) if folder.bytes == 0 => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound && !path.exists() => {}
-            // List an unreadable folder too, because it may still contain values.
+            // List an unreadable folder too, because it may still contain values that the operator wants erased.
             Ok(()) | Err(_) => folders.push(folder),
         }
     }

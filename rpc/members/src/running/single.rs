@@ -1,4 +1,4 @@
-//! A single node, as the calls about members see it: a cluster of one that leads itself.
+//! A single node without Raft. To the membership API, it looks like a cluster of one that leads itself.
 
 use std::future::pending;
 use std::path::PathBuf;
@@ -19,9 +19,9 @@ use crate::stored_row::StoredRow;
 use rpc_auth::{TokenSettings, Tokens};
 use rpc_state::errors::RequestErrors;
 
-/// The term of a single node.
+/// The Raft term that a single node reports to clients. It never changes.
 const TERM: u64 = 2;
-/// Calls of `MemberAdd` that are queued while the node becomes a member; further ones wait.
+/// The most `MemberAdd` calls that are queued while the node becomes a member; further ones wait.
 const ADDITIONS_MAX: usize = 8;
 
 /// A running single node.
@@ -32,19 +32,19 @@ pub struct SingleNode {
     pub(crate) id: MemberId,
     /// The listener at the peer URLs, or a message that says why there is none. Without it, `MemberAdd` is refused.
     pub(crate) port: Result<PeerPort, String>,
-    /// `None` for a command that works on a stopped store.
+    /// The data directory; `None` if an offline command, not a server, has opened the store.
     pub(crate) dir: Option<PathBuf>,
     /// This node's row in `MemberList`, built from the flags and the [`StoredRow`].
     row: Arc<Mutex<MemberRow>>,
     additions: mpsc::Sender<Addition>,
     /// The receiving end of `additions`, until `growth` takes it.
     waiting: Mutex<Option<mpsc::Receiver<Addition>>>,
-    /// True once a member may be serving the directory.
+    /// True once this node is being reopened as a Raft member. Its keyspace may be stale from then on.
     is_retired: AtomicBool,
 }
 
 impl SingleNode {
-    /// A node without peer URLs. `row` is what `MemberList` shows.
+    /// Builds a node that does not listen at peer URLs. `row` is what `MemberList` shows for it.
     pub fn new(keyspace: Keyspace, tokens: TokenSettings, row: MemberRow) -> SingleNode {
         let id = keyspace.status().member;
         let (additions, waiting) = mpsc::channel(ADDITIONS_MAX);
@@ -127,7 +127,7 @@ impl SingleNode {
         Growth { inheritance: Inheritance { peer_urls, tokens: Arc::clone(&self.tokens) }, first, later }
     }
 
-    /// Refuses further reads and frees the peer ports, before the directory is opened again.
+    /// Refuses further linearizable reads and frees the peer ports, before the directory is opened again.
     pub(super) async fn retire(&self) {
         self.is_retired.store(true, Ordering::SeqCst);
         if let Ok(port) = &self.port {

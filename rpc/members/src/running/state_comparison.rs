@@ -36,7 +36,7 @@ const KEY_BYTES_MAX: usize = SMALL_BYTES / 2;
 static SAMPLING: Semaphore = Semaphore::const_new(2);
 
 impl StateAnswer {
-    /// The first part in which two answers differ.
+    /// Names the first part of the state in which the two answers differ; `None` if they agree.
     fn difference(&self, other: &StateAnswer) -> Option<&'static str> {
         let ours = &self.fingerprint;
         let theirs = &other.fingerprint;
@@ -52,7 +52,7 @@ impl StateAnswer {
     }
 }
 
-/// The position and the key at which the next round continues.
+/// The log position and the key at which the next round of the comparison continues.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     position: Option<Position>,
@@ -63,7 +63,8 @@ impl Membership {
     pub(crate) async fn compare_states(self: Arc<Self>) {
         let mut progress = Progress::default();
         loop {
-            // Pause first. A diverged member writes many suspicious frames in a row, and one round covers them all.
+            // Pause first. A diverged member sees signs of divergence in many frames in a row; one round covers them
+            // all.
             sleep(self.peers.settings.heartbeat).await;
             drop(timeout(ROUND_INTERVAL, self.keyspace.replica().divergence_seen()).await);
             self.compare_state(&mut progress).await;
@@ -112,7 +113,7 @@ impl Membership {
             answers.extend(answer);
         }
         let verdict = decide(&answers).now(&table, self.handle.store());
-        // The next round checks an undecided difference again.
+        // Keep `progress` after an undecided verdict, so that the next round checks the same difference again.
         if verdict != Verdict::Undecided {
             *progress = Progress { position: Some(position), next_key };
         }
@@ -142,7 +143,7 @@ impl Membership {
             Verdict::Split => {
                 error!(subject, "members differ, and no quorum agrees; keep one with --force-new-cluster");
                 let alarm = Alarm { member: self.id(), kind: AlarmKind::Corrupt };
-                // The next comparison tries again.
+                // Ignore a failure to raise the alarm, because a later comparison that finds the split raises it again.
                 drop(self.in_time(self.keyspace.server().set_alarm(alarm, true)).await);
             }
         }
@@ -164,6 +165,7 @@ impl Membership {
     }
 
     /// Answers a peer's comparison request. Catches up first if this member has not applied `question.position` yet.
+    /// Returns `None` if it cannot catch up, or has no fingerprint for that position.
     pub(super) async fn tell_state(&self, question: StateQuestion) -> Option<StateAnswer> {
         if self.keyspace.status().applied < question.position {
             self.keyspace.replica().caught_up().await.ok()?;
@@ -172,7 +174,7 @@ impl Membership {
     }
 
     /// Reads this member's fingerprint and checksums for `question`. Also returns the first key after the sampled keys,
-    /// where the next round continues.
+    /// where the next round continues. Returns `None` if there is no fingerprint for `question.position`.
     async fn read_state(&self, question: StateQuestion) -> Option<(StateAnswer, Option<Key>)> {
         let fingerprint = self.keyspace.replica().fingerprint(question.position)?;
         let changes = self.keyspace.replica().changes_sum(question.since, question.position);

@@ -1,4 +1,4 @@
-//! Collects the traffic that each member serves.
+//! Collects each member's request rates, by key range and client.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use rpc_state::state::ServerState;
 use rpc_state::traffic::{KeyTraffic, TrafficRates};
 
 static REPORTING: Semaphore = Semaphore::const_new(1);
-/// A member that takes longer is left out.
+/// How long to wait for a peer's report. A slower peer is listed without traffic.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// The answer of one member.
+/// One member's request rates, by key range and client.
 #[derive(Debug)]
 pub struct TrafficReport {
     pub id: MemberId,
-    /// Empty if the member has never started.
+    /// The member's name; empty if it has never started.
     pub name: String,
     /// The member's traffic; `None` if it does not answer. It is unfiltered: the asking member checks the user's
     /// permissions, because the others may not have the latest ones.
