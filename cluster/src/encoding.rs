@@ -26,7 +26,7 @@ pub(crate) fn decode<T: DeserializeOwned>(location: &str, bytes: &[u8]) -> Resul
     }
 }
 
-/// Encodes a value as a packet for another member.
+/// Encodes `value` as a packet for another member: length, CRC-32 and bincode content.
 pub fn packet(value: &impl Serialize) -> Vec<u8> {
     let mut out = vec![0; HEAD_LEN];
     encode(value, &mut out);
@@ -36,17 +36,18 @@ pub fn packet(value: &impl Serialize) -> Vec<u8> {
     out
 }
 
-/// Finds the packets in a stream of bytes.
+/// Buffers the bytes received from another member, and splits them into packets.
 #[derive(Debug, Default)]
 pub struct PacketReader(BytesMut);
 
 impl PacketReader {
-    /// Adds bytes that arrived.
+    /// Appends received `bytes` to the buffer.
     pub fn push(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);
     }
 
-    /// Decodes the next packet, once it is complete. Errors: `Corrupt`, also for a packet above `bytes_max`.
+    /// Removes and decodes the next packet. Returns `None` until all its bytes have arrived. Errors: `Corrupt`, also
+    /// for a packet above `bytes_max`.
     pub fn take<T: DeserializeOwned>(&mut self, bytes_max: usize) -> Result<Option<T>, Error> {
         const LOCATION: &str = "a packet of another member";
         let Some((mut head, rest)) = self.0.split_at_checked(HEAD_LEN) else { return Ok(None) };

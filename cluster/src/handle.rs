@@ -30,10 +30,10 @@ use crate::ticker::Ticker;
 
 /// The capacity of the input queue. When it is full, the senders of messages and reads wait.
 const INPUTS_MAX: usize = 16_384;
-/// The reader of old entries closes its files after this long without a request.
+/// The thread that reads old log entries from the disk closes its files after this long without a request.
 const READER_IDLE: Duration = Duration::from_secs(1);
 
-/// A running member; clones share it. The thread ends with the last clone.
+/// A handle to a running member's Raft; clones share it. The Raft thread ends when the last clone is dropped.
 #[derive(Clone)]
 pub struct ClusterHandle {
     inputs: mpsc::Sender<NodeInput>,
@@ -41,9 +41,9 @@ pub struct ClusterHandle {
     cell: Arc<NodeCell>,
 }
 
-/// The node behind its lock, with the inputs that wait for it.
+/// The Raft node behind its lock, with the inputs that it has yet to handle.
 struct NodeCell {
-    /// `None` once the member has ended.
+    /// The Raft node, with its links to the network and the helper threads; `None` once the member has stopped.
     node: Mutex<Option<(RaftNode, ThreadSurroundings)>>,
     /// The number of queued inputs that the Raft thread has yet to handle. While it is not zero, `try_here` handles no
     /// input on a caller's thread.
@@ -57,7 +57,7 @@ struct NodeCell {
     ticker: Mutex<Weak<Mutex<Ticker>>>,
 }
 
-/// The part that the thread and the handles share.
+/// The state that the Raft thread shares with all handles, which use it without the Raft node's lock.
 struct SharedState {
     store: RaftStore,
     view: watch::Sender<ClusterView>,
@@ -75,9 +75,10 @@ struct ThreadSurroundings {
     shared: Arc<SharedState>,
     send: Box<dyn FnMut(MemberId, Vec<PeerMessage>) -> bool + Send>,
     committed: Position,
-    /// Requests for the reader of old entries. Its thread ends when this sender is dropped.
+    /// Asks the reader thread for the old log entries from a given index on. That thread ends when this sender is
+    /// dropped.
     orders: Sender<u64>,
-    /// Requests for the log's writer. Its thread ends when this sender is dropped.
+    /// Asks the writer thread to write and fsync the queued entries. That thread ends when this sender is dropped.
     writes: Sender<()>,
 }
 
@@ -104,7 +105,8 @@ impl Surroundings for ThreadSurroundings {
 }
 
 impl ClusterHandle {
-    /// Starts the Raft thread. `send` must not block, and returns false if it drops a message.
+    /// Starts the Raft thread and its writer and reader threads. `send` passes Raft messages to another member. It must
+    /// not block, and returns false if it drops a message.
     pub fn start(
         settings: NodeSettings,
         store: RaftStore,
@@ -155,7 +157,7 @@ impl ClusterHandle {
         Ok(ClusterHandle { inputs, shared, cell })
     }
 
-    /// The member's copy of the log.
+    /// Returns this member's Raft log.
     pub fn store(&self) -> &RaftStore {
         &self.shared.store
     }
@@ -173,7 +175,7 @@ impl ClusterHandle {
         found.expect("`self` has the sender")
     }
 
-    /// Stops the member for a reason that the caller has found.
+    /// Stops this member's Raft without changing the membership. `departed` then returns `departure` as the reason.
     pub fn depart(&self, departure: Departure) {
         self.shared.departure.send_replace(Some(departure));
     }
@@ -192,7 +194,7 @@ impl ClusterHandle {
         std::future::pending::<()>().await;
     }
 
-    /// Delivers the message of another member.
+    /// Passes a Raft `message` received from the member `from` to this member's Raft.
     pub async fn deliver(&self, from: MemberId, message: PeerMessage) {
         self.submit(NodeInput::Message(from, message)).await;
     }
@@ -234,7 +236,8 @@ impl ClusterHandle {
         *self.shared.absent.lock() = members;
     }
 
-    /// Proposes a membership change, if this member leads. Returns the committed table.
+    /// Proposes `change` for the member `id`, and returns the table once it is committed. Fails with `NotNow` if this
+    /// member is not the leader.
     pub async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, ChangeRefusal> {
         self.ask_for(AskedChange { id, change, successor: None }).await
     }
@@ -252,14 +255,15 @@ impl ClusterHandle {
         outcome.await.unwrap_or(Err(ChangeRefusal::NotNow))
     }
 
-    /// Begins a leadership transfer, to the most advanced member if `to` is `None`. The view shows the result.
+    /// Begins a leadership transfer, to the most advanced member if `to` is `None`. Does not wait for the transfer:
+    /// watch `view` for the new leader.
     pub async fn hand_over(&self, to: Option<MemberId>) {
         self.submit(NodeInput::HandOver(to)).await;
     }
 
-    /// Begins a resync: marks the database file as wrong for good, keeps log, term and vote, and ends the member as
-    /// [`Departure::Behind`]. Every later start needs a snapshot from another member. The only voter ends as
-    /// [`Departure::Failed`] instead.
+    /// Begins a resync: durably marks the database file as differing from the quorum's, keeps log, term and vote, and
+    /// stops the member with [`Departure::Behind`]. The mark survives restarts until a snapshot from another member
+    /// replaces the file. A cluster's only voter stops with [`Departure::Failed`] instead.
     pub fn start_over(&self, reason: impl Into<String>) {
         self.submit_without_waiting(NodeInput::StartOver(reason.into()));
     }
@@ -276,7 +280,8 @@ impl ClusterHandle {
         self.submit_without_waiting(NodeInput::ShedLog);
     }
 
-    /// Like `submit`, but never waits: if the queue is full, the input goes to `overflow`. For rare inputs only.
+    /// Queues `input` for the Raft thread, and never waits: if the queue is full, the input goes to `overflow`. For
+    /// rare inputs only.
     pub(crate) fn submit_without_waiting(&self, input: NodeInput) {
         match self.inputs.try_reserve() {
             Ok(slot) => self.enqueue(slot, input),
@@ -298,7 +303,8 @@ impl ClusterHandle {
         slot.send(input);
     }
 
-    /// Handles an input on the caller's thread if that cannot block. Otherwise returns the input.
+    /// Handles `input` on the caller's thread and returns `None`, if the Raft node is idle and `input` needs no disk.
+    /// Otherwise returns `input`, for the caller to queue.
     fn try_here(&self, input: NodeInput) -> Option<NodeInput> {
         let Some(mut running) = self.cell.node.try_lock() else { return Some(input) };
         let is_idle = self.cell.queued.load(Ordering::SeqCst) == 0;
@@ -346,7 +352,7 @@ fn read_old_entries(mut reader: OldEntryReader, orders: &Receiver<u64>, cell: &W
     }
 }
 
-/// Handles inputs. Drops the node if the member has ended.
+/// Passes `inputs` to the Raft node, and then lets it act on them. Sets `running` to `None` if the member has stopped.
 fn work_on(running: &mut Option<(RaftNode, ThreadSurroundings)>, inputs: impl IntoIterator<Item = NodeInput>) {
     running.take_if(|(_, around)| around.shared.departure.borrow().is_some());
     let Some((node, around)) = running else { return };
@@ -428,7 +434,7 @@ impl Colleagues for ClusterHandle {
     fn propose(&self, frame: Bytes) {
         let Some(input) = self.try_here(NodeInput::Propose(frame)) else { return };
         self.cell.proposals.lock().push(input);
-        // If the queue is full, the thread wakes up anyway.
+        // Wake the Raft thread to take the proposal. If the queue is full, the queued inputs wake it anyway.
         if let Ok(slot) = self.inputs.try_reserve() {
             self.enqueue(slot, NodeInput::Wake);
         }

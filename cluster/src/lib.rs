@@ -1,4 +1,4 @@
-//! The Raft log that the members of a cluster share. raft-rs agrees on the order; this crate surrounds it.
+//! The Raft log that the members of a cluster share. raft-rs provides consensus; this crate adds the rest.
 //!
 //! The crate stores Raft's records and the table of members, and decides how a member starts and recovers. It opens no
 //! socket and reads no system clock. Its user transports [`PeerMessage`]s, and fetches a snapshot when the member is

@@ -7,7 +7,8 @@ use storage::MemberId;
 
 use crate::records::LogEntry;
 
-/// The kinds that travel between members. A message stores its kind as an index into this list, so new kinds go last.
+/// The Raft message types that members send to each other. A message stores its kind as an index into this list, so new
+/// kinds go last.
 const KINDS: [MessageType; 13] = [
     MessageType::MsgPropose,
     MessageType::MsgAppend,
@@ -78,7 +79,8 @@ impl PeerMessage {
         }
     }
 
-    /// Converts to raft's type. Returns `None` for a malformed message, which no member would send.
+    /// Converts this message to a raft-rs `Message`. Returns `None` for a malformed message, which no member would
+    /// send.
     pub(crate) fn into_raft(self, MemberId(from): MemberId, MemberId(to): MemberId) -> Option<Message> {
         let PeerMessage { kind, term, index, log_term, commit, commit_term, reject, reject_hint, context, entries } =
             self;

@@ -11,8 +11,8 @@ use tokio::sync::oneshot;
 /// The linearizable reads of this member that wait for a ReadIndex response.
 #[derive(Debug)]
 pub(crate) struct PendingReads {
-    /// The prefix of this member's ReadIndex contexts: its id and the number of its starts. The request's number
-    /// follows, so no context is used twice, even after a restart.
+    /// The prefix of this member's ReadIndex contexts: its id and the number of times that it has started. The
+    /// request's number follows, so no context is used twice, even after a restart.
     asker: Vec<u8>,
     asked: u64,
     /// True from sending a ReadIndex request until its response arrives, or until `ask_again` treats it as lost.
@@ -57,7 +57,7 @@ impl PendingReads {
         let number = u64::from_be_bytes(number);
         self.in_flight &= number != self.asked;
         for (_, reply) in self.waiting.drain(..self.waiting.partition_point(|(before, _)| *before < number)) {
-            // The caller may be gone.
+            // The send fails if the read was cancelled, which is harmless.
             let _ = reply.send(Position(index));
         }
     }

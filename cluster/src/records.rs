@@ -16,7 +16,7 @@ use crate::table::MemberTable;
 /// The newest record format that this release reads. Each record stores, as its `kind` in the frame, the oldest format
 /// that can express it.
 const FORMAT: u8 = 2;
-/// The bytes of frames that are read at once.
+/// The approximate number of bytes that one call of `RecordLog::read` reads.
 const READ_BYTES: usize = 1 << 20;
 /// The bytes that ordinary writes leave free in the last WAL segment. On a full disk, the log uses them to write the
 /// `Point` record without which it cannot delete old segments.
@@ -52,7 +52,7 @@ impl RaftRecord {
     }
 }
 
-/// Whether a write may use the space of `RESERVE_BYTES`.
+/// Whether a write must leave `RESERVE_BYTES` free in the WAL (`Kept`), or may use that space (`Used`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reserve {
     Kept,
@@ -74,19 +74,20 @@ pub(crate) struct LogEntry {
 pub(crate) struct HardRecord {
     pub(crate) term: u64,
     pub(crate) vote: u64,
-    /// May be stale: a change of only the commit index is persisted when the log is idle.
+    /// The Raft commit index. It may be stale, because a change of this field alone is persisted only when the log is
+    /// idle.
     pub(crate) commit: u64,
     pub(crate) starts: u64,
 }
 
-/// A committed position of the log, with everything that raft needs to go on from there.
+/// The metadata of a Raft snapshot: a committed log index, with the term and the membership at that index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPoint {
-    /// The position.
+    /// The Raft log index.
     pub index: u64,
-    /// The term of the entry there.
+    /// The term of the entry at `index`.
     pub term: u64,
-    /// The members there.
+    /// The cluster's membership at `index`.
     pub table: MemberTable,
 }
 
@@ -119,7 +120,7 @@ impl From<Entry> for LogEntry {
     }
 }
 
-/// A frame that is on the disk.
+/// The location of a WAL frame that `RecordLog::write` has written and fsynced.
 #[derive(Debug)]
 pub(crate) struct WrittenFrame {
     pub(crate) position: Position,
@@ -133,7 +134,7 @@ pub(crate) struct WrittenFrame {
 pub(crate) struct RecordLog {
     pub(crate) log: LocalWal,
     digest: Digest,
-    /// The length of the last frame for which there was no space.
+    /// The size in bytes of the last frame that `write` refused because the disk was full.
     refused_bytes: usize,
 }
 
@@ -162,7 +163,8 @@ impl RecordLog {
         Ok(WrittenFrame { position, contents })
     }
 
-    /// Makes space for the last frame that did not fit. Errors: `NoSpace` if that frame still does not fit.
+    /// Allocates WAL space for the last frame that `write` refused because the disk was full. Does not write that
+    /// frame. Errors: `NoSpace` if that frame still does not fit.
     pub(crate) fn make_space_for_refused(&mut self) -> Result<(), Error> {
         self.make_space(self.refused_bytes)
     }
@@ -171,7 +173,7 @@ impl RecordLog {
         self.log.make_room(frame_bytes + RESERVE_BYTES, self.digest).map_err(plain_error)
     }
 
-    /// Continues a WAL that has lost frames in a new segment, with space for a frame of `frame_bytes`. Returns false if
+    /// Starts a new segment after the WAL has lost frames, with space for a frame of `frame_bytes`. Returns false if
     /// that is not possible now. See `LocalWal::begin_anew`.
     pub(crate) fn begin_anew(&mut self, frame_bytes: usize) -> Result<bool, Error> {
         self.log.begin_anew(frame_bytes, self.digest)

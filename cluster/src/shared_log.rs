@@ -10,12 +10,12 @@ use crate::handle::ClusterHandle;
 use crate::records::LogEntry;
 use crate::store::RaftStore;
 
-/// The log of a member's keyspace.
+/// Presents a member's committed Raft entries to its keyspace as a `Wal`.
 #[derive(Debug)]
 pub struct SharedLog {
     /// The cluster's id.
     pub id: WalId,
-    /// The member's copy of the log.
+    /// This member's Raft log.
     pub store: RaftStore,
     /// The running member; `None` for a read-only log.
     pub member: Option<ClusterHandle>,
@@ -69,8 +69,9 @@ impl Wal for SharedLog {
         self.store.read(from.0, self.end().0, max_bytes as u64)?.iter().map(|entry| self.frame(entry)).collect()
     }
 
-    /// Deletes nothing, and only records that the entries below `below` are flushed. The Raft thread trims the log
-    /// later, and keeps some flushed entries for members that lag.
+    /// Only records that the entries below `below` are flushed to the database file. Always returns false: the caller
+    /// has nothing more to trim. The Raft thread trims the log later, and keeps some flushed entries for members that
+    /// lag.
     fn trim(&mut self, below: Position) -> Result<bool, Error> {
         self.store.set_flushed(below.0.saturating_sub(1));
         Ok(false)

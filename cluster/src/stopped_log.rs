@@ -11,29 +11,30 @@ use crate::shared_log::SharedLog;
 use crate::store::RaftStore;
 use crate::table::LOG_VERSION;
 
-/// How far the log of a stopped member goes.
+/// The end of a stopped member's Raft log, as a term, an index and a keyspace revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoppedLog {
     /// The term of the last entry. The most advanced member has the highest term, and then the highest index.
     pub term: u64,
-    /// The position of the last entry.
+    /// The Raft index of the last entry.
     pub index: Position,
     /// The last revision that the member knew to be committed.
     pub committed: Revision,
-    /// The revision after the last entry.
+    /// The keyspace's revision once all entries are applied, including those not known to be committed.
     pub revision: Revision,
     /// True if the member is the only voter: no write was acknowledged without it.
     pub is_only_voter: bool,
 }
 
 impl StoppedLog {
-    /// Applies every entry in the member's records, and writes nothing. Errors: `Corrupt`, `WalMismatch`; `Io`, also for
-    /// a newer log version.
+    /// Applies every entry of `member`'s Raft log in memory, committed or not, and returns where that log ends. Writes
+    /// no file. Errors: `Corrupt`, `WalMismatch`; `Io`, also for a newer log version.
     pub fn apply_to(member: &mut StoppedMember) -> Result<StoppedLog, Error> {
         let (cluster, id) = member.ids();
         let store = RaftStore::open(member.records()?)?;
-        // A database file that awaits a resync may be the only copy of writes that the others have lost.
+        // Read the data even if it is marked for a resync. It may be the only copy of writes that the other members
+        // have lost.
         store.overlook_outvoting();
         let unreadable = |error: raft::Error| Error::corrupt(LOCATION, error.to_string());
         let last = store.last_index().map_err(unreadable)?;

@@ -1,4 +1,4 @@
-//! The table of members. Each change travels through the log as a whole new table.
+//! The table of members: the cluster's membership. Each change is a Raft entry that contains the whole new table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,80 +7,83 @@ use serde::{Deserialize, Serialize};
 use storage::MemberId;
 
 /// The newest version of the log that this release applies. A new kind of record needs a new version, and so does a
-/// change in how `apply` treats an old kind. It may be used once [`MemberTable::log_version`] has reached it.
+/// change in how `apply` treats an old kind. A version may be written only once [`MemberTable::log_version`] has
+/// reached it.
 pub const LOG_VERSION: u32 = storage::wal::LogVersion::NEWEST.0;
 
 /// The members of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberTable {
-    /// The newest version of the log that all members know. It never falls.
+    /// The newest log format version that all members support. It never decreases.
     pub log_version: u32,
-    /// Rises by one with each change of the table, and by 2^32 with `--force-new-cluster`.
+    /// The version number of this table. It rises by one with each change of the table, and by 2^32 with
+    /// `--force-new-cluster`.
     pub edition: u64,
     /// Voters and learners.
     pub members: BTreeMap<MemberId, MemberRow>,
-    /// Former members. They never come back.
+    /// The ids of removed members. Such an id can never be added again.
     pub removed: BTreeSet<MemberId>,
 }
 
-/// One member.
+/// One member's row in the `MemberTable`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRow {
-    /// Where other members reach it.
+    /// The URLs at which other members reach this member.
     pub peer_urls: Vec<String>,
-    /// True if it follows without a vote.
+    /// True for a learner, false for a voter.
     pub is_learner: bool,
-    /// `None` until its first start.
+    /// The name, client URLs, directory id and log version that the member has published; `None` until its first start.
     pub published: Option<Publication>,
 }
 
 /// The facts that a member publishes about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Publication {
-    /// Its name.
+    /// The member's `--name`.
     pub name: String,
-    /// Where clients reach it.
+    /// The URLs at which clients reach the member.
     pub client_urls: Vec<String>,
     /// The random id of the member's data directory. If the member later runs on a directory with another id, it has
     /// lost the record of its Raft votes.
     pub directory: u64,
-    /// Its [`LOG_VERSION`].
+    /// The newest log format version that the member supports: the [`LOG_VERSION`] of its release.
     pub log_version: u32,
 }
 
-/// A change of one member.
+/// A membership change that concerns one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberChange {
-    /// Adds it.
+    /// Adds the member with the given row.
     Add(MemberRow),
-    /// Removes it for good.
+    /// Removes the member. Its id can never be used again.
     Remove,
     /// Gives a learner a vote.
     Promote,
-    /// Replaces its peer URLs.
+    /// Replaces the member's peer URLs.
     Move(Vec<String>),
     /// Replaces the facts that the member publishes about itself: name, client URLs, directory id and log version.
     Publish(Publication),
 }
 
-/// Why a change was not made.
+/// Why a membership change was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChangeRefusal {
     /// This member does not lead, or another change is under way: ask the leader again.
     NotNow,
-    /// No such member.
+    /// The table has no member with the id, or the id to add is 0 or belongs to a removed member.
     NotFound,
     /// Another member has one of the peer URLs.
     UrlsTaken,
     /// Another member has the name.
     NameTaken,
-    /// The member has a vote already.
+    /// The member to promote is already a voter.
     NoLearner,
-    /// The learner has not caught up, or is silent.
+    /// The learner to promote has not caught up with the leader, or does not answer.
     LearnerBehind,
-    /// After the change, too few of the voters would be members that have ever started.
+    /// After the change, the voters that have ever started would not form a quorum.
     TooFewStarted,
-    /// Voters that the change needs are silent.
+    /// Too few voters answer and have caught up. An addition needs all voters. A removal or a promotion needs a quorum
+    /// of the new table.
     Unhealthy,
 }
 
@@ -101,7 +104,8 @@ impl MemberTable {
         2 * self.voters().filter(|id| condition(*id)).count() > self.voters().count()
     }
 
-    /// A member's publication, if it was ever started.
+    /// Returns the facts that the member `id` has published about itself; `None` if it has never started, or is no
+    /// member.
     pub fn published(&self, id: MemberId) -> Option<&Publication> {
         self.members.get(&id)?.published.as_ref()
     }
@@ -166,7 +170,7 @@ impl MemberTable {
         ConfState::from((ids(false), ids(true)))
     }
 
-    /// The changes that raft needs to get from this table to the next.
+    /// Returns the raft-rs configuration changes that turn this table's voters and learners into those of `next`.
     pub(crate) fn conf_changes_to(&self, next: &MemberTable) -> Vec<ConfChange> {
         let role = |table: &MemberTable, id| match table.members.get(id) {
             None => ConfChangeType::RemoveNode,

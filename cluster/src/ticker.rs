@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use storage::Clock;
 
-/// Counts the ticks that have passed.
+/// Counts the Raft ticks that have passed on `clock`, one per `period`.
 pub(crate) struct Ticker {
     clock: Arc<dyn Clock>,
     period: Duration,
-    /// The time of the last tick that was taken.
+    /// The time of the last tick that `take_due` or `take_early` has consumed.
     last: Duration,
     /// The number of ticks for which the thread planned to sleep.
     stride: u32,

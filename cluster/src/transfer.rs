@@ -1,4 +1,4 @@
-//! The pin that keeps the log while a member sends a snapshot to another.
+//! Keeps the Raft log from being trimmed while a member sends a snapshot to another.
 
 use storage::MemberId;
 

@@ -6,8 +6,9 @@ use storage::{Environment, Error, StoppedMember, VerifyReport};
 
 use crate::store::RaftStore;
 
-/// Runs [`storage::verify`], which checks only the frames, and then also opens a member's Raft log. A WAL without its
-/// oldest segment has intact frames, but may lack entries that a start needs.
+/// Runs [`storage::verify`], which checks each WAL frame but not the Raft log in them. If that finds no damage, also
+/// opens a member's Raft log, and adds any error to the report. A WAL without its oldest segment has intact frames, but
+/// may lack entries that a start needs.
 pub fn verify(dir: &Path, environment: &Environment, cache_bytes: usize) -> Result<VerifyReport, Error> {
     let mut report = storage::verify(dir, &environment.fs, cache_bytes)?;
     if !report.damage.is_empty() {

@@ -31,7 +31,8 @@ impl SparedRevisions {
         self.ages.sample(now, current, SPARED);
     }
 
-    /// The newest revision that a compaction may reach.
+    /// Returns the newest revision that an early compaction may reach: one at least `SPARED` old, or 0 if there is
+    /// none.
     pub fn target(&self) -> Revision {
         self.ages.reached_before(SPARED)
     }

@@ -1,4 +1,4 @@
-//! Records the proposals of automatic compaction, with their results and durations.
+//! Records each *proposal*, an attempt at an automatic compaction, with its result and duration.
 
 use std::time::Duration;
 
@@ -7,19 +7,19 @@ use storage_types::Revision;
 /// The latest results of automatic compaction, for logs and metrics. Times are on the caller's monotonic clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Proposals made.
+    /// The number of compactions attempted.
     pub proposals: u64,
-    /// Proposals that failed.
+    /// The number of attempted compactions that failed.
     pub failures: u64,
     /// The revision of the last proposed compaction.
     pub proposed: Option<Revision>,
     /// The revision of the last compaction that succeeded. Older revisions cannot be read.
     pub accepted: Option<Revision>,
-    /// The time from proposing `accepted` to its acceptance.
+    /// The time from requesting the compaction at `accepted` until it succeeded.
     pub accepted_after: Duration,
     /// The revision of the last successful compaction whose sweep, the deletion of the old versions, is complete.
     pub swept: Option<Revision>,
-    /// The time from accepting `swept` until its sweep was seen to be complete.
+    /// The time from the success of the compaction at `swept` until its sweep was seen to be complete.
     pub swept_after: Duration,
     /// The reason of the last failure. Cleared when a later proposal succeeds.
     pub failure: Option<String>,
@@ -28,14 +28,14 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Records a new proposal.
+    /// Records that a compaction at `revision` is requested.
     pub fn propose(&mut self, revision: Revision, now: Duration) {
         self.proposals += 1;
         self.proposed = Some(revision);
         self.proposed_at = now;
     }
 
-    /// Records that the last proposal succeeded.
+    /// Records that the last requested compaction succeeded.
     pub fn accept(&mut self, now: Duration) {
         self.accepted = self.proposed;
         self.accepted_after = now.saturating_sub(self.proposed_at);
@@ -43,18 +43,20 @@ impl Progress {
         self.failure = None;
     }
 
-    /// Records that the last proposal failed.
+    /// Records that the last requested compaction failed.
     pub fn fail(&mut self, why: String) {
         self.failures += 1;
         self.failure = Some(why);
     }
 
-    /// The accepted revision that the sweep has yet to reach; `None` if the sweep is complete.
+    /// Returns the revision of the last successful compaction while its old versions are still being deleted; `None` if
+    /// no such sweep is pending.
     pub fn sweeping(&self) -> Option<Revision> {
         self.accepted.filter(|accepted| self.swept.is_none_or(|swept| swept < *accepted))
     }
 
-    /// Records the revision that the sweep has reached. Returns true if that completes the last accepted proposal.
+    /// Records that the sweep has deleted the old versions up to `reached`. Returns true if this call completes the
+    /// sweep of the last successful compaction.
     pub fn sweep(&mut self, reached: Revision, now: Duration) -> bool {
         let complete = self.sweeping().filter(|target| reached >= *target);
         if complete.is_some() {

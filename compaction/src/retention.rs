@@ -15,7 +15,7 @@ use crate::ages::RevisionAges;
 pub enum Policy {
     /// All revisions: nothing is compacted.
     KeepAll,
-    /// The revisions of this last period, which must be longer than zero.
+    /// The revisions that are younger than this duration, which must be above zero.
     Age(Duration),
     /// This many revisions below the current one; at least one.
     Revisions(i64),
@@ -45,13 +45,13 @@ pub struct CompactionSchedule {
 const BY_NUMBER: Duration = Duration::from_secs(300);
 /// The longest interval between compactions under `Policy::Age`.
 const HOUR: Duration = Duration::from_secs(3600);
-/// Samples per period or hour.
+/// How often the current revision is sampled per retention period, or per hour if the period is longer.
 const SAMPLES: u32 = 10;
 /// The shortest interval between two rounds of the store's own compactor.
 const ROUND_MIN: Duration = Duration::from_secs(1);
 
 impl CompactionSchedule {
-    /// Starts at `now`, which may come from any monotonic clock.
+    /// Builds a schedule that begins at `now`, which may come from any monotonic clock.
     pub fn new(policy: Policy, now: Duration) -> CompactionSchedule {
         let first = match policy {
             Policy::KeepAll => Duration::ZERO,
@@ -92,7 +92,7 @@ impl CompactionSchedule {
         }
     }
 
-    /// Records the current revision. Returns the revision to compact to, if a compaction is due.
+    /// Records the `current` revision. Returns the revision to compact to, or `None` if no compaction is due.
     pub fn sample(&mut self, now: Duration, current: Revision) -> Option<Revision> {
         let target = self.expired(now, current, None);
         let is_due = now >= self.next && target > self.done && target.0 > 0;

@@ -1,4 +1,4 @@
-//! Scrubbing: when to read stored data again, and how fast.
+//! Scrubbing reads stored data again to find corruption. This module decides when, and how fast.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ pub struct Scrubbing {
     next: Duration,
 }
 
-/// When the first scrub begins.
+/// The longest delay from the server's start to the first scrub.
 const FIRST: Duration = Duration::from_secs(60);
 /// The most that a scrub reads in a second, in bytes.
 const BYTES_PER_SECOND: u64 = 8 << 20;

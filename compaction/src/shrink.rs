@@ -5,9 +5,9 @@ use std::time::Duration;
 /// The measurements from which `Shrinking` decides to defragment or to flush. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sizes {
-    /// The size of the file.
+    /// The size of the database file.
     pub file: u64,
-    /// An estimate of its size after a defragmentation.
+    /// The estimated size of the database file after a defragmentation.
     pub rewritten: u64,
     /// Free space on the volume.
     pub free: u64,
@@ -17,24 +17,25 @@ pub struct Sizes {
     pub revision: i64,
 }
 
-/// A proposal to the caller.
+/// The maintenance that `Shrinking::propose` asks its caller to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proposal {
     /// Flush, so that WAL segments can be released.
     Flush,
-    /// Defragment the file: more than half of it is free.
+    /// Defragment the database file even under load, because more than half of it is free pages.
     RewriteAtWork,
-    /// Defragment the file: it could be smaller, and the store is idle.
+    /// Defragment the database file, because it could be smaller and the store is nearly idle ("at rest").
     RewriteAtRest,
 }
 
-/// Decides from the sizes at regular intervals. Each call of `propose` is one check.
+/// Decides when to defragment or to flush, from `Sizes` measured at regular intervals. Each call of `propose` is one
+/// check.
 ///
 /// | proposal | condition |
 /// |---|---|
 /// | `RewriteAtWork` | in six checks in a row, free pages outweigh used ones and take more than 32 MiB |
 /// | `RewriteAtRest` | after six checks with few changes, free pages are an eighth of the used ones and take more than 4 MiB |
-/// | `Flush` | after six checks without a change, if a flush releases log; once |
+/// | `Flush` | after six checks without a change, if a flush would release WAL segments |
 ///
 /// On a small volume, the 32 and 4 MiB are capped at 6.25 % of the sum of the file and the free space. Twice the size
 /// of the new file must be free. The next defragmentation waits 10 times as long as the last one took, or 100 times at
@@ -45,11 +46,11 @@ pub struct Shrinking {
     /// The value of `Sizes::rewritten` just after the last defragmentation. Its difference from `left` is the error of
     /// that estimate.
     estimate: u64,
-    /// The real size after the last defragmentation.
+    /// The real size of the database file after the last defragmentation.
     left: u64,
     /// The earliest time for the next defragmentation.
     next: Duration,
-    /// The earliest time for the next defragmentation at rest.
+    /// The earliest time for the next `RewriteAtRest`, the defragmentation of a nearly idle store.
     next_at_rest: Duration,
     /// The current run of checks with few changes.
     calm: Option<Since>,
@@ -67,19 +68,19 @@ struct Since {
     rewritten: u64,
 }
 
-/// The smallest gain that justifies a defragmentation.
+/// The fewest freed bytes that justify defragmenting a busy store.
 const WORTH_BYTES: u64 = 32 << 20;
-/// The smallest gain that justifies a defragmentation at rest.
+/// The fewest freed bytes that justify defragmenting a nearly idle store.
 const WORTH_BYTES_AT_REST: u64 = 4 << 20;
-/// Caps both minimum gains at `1 / WORTH_SHARE` of the file plus the free space.
+/// Caps `WORTH_BYTES` and `WORTH_BYTES_AT_REST` at `1 / WORTH_SHARE` of the file's size plus the volume's free space.
 const WORTH_SHARE: u64 = 16;
-/// At rest, the gain must also exceed `1 / WORTH_SHARE_AT_REST` of the used pages.
+/// A nearly idle store is defragmented only if that frees more than `1 / WORTH_SHARE_AT_REST` of the used pages' size.
 const WORTH_SHARE_AT_REST: u64 = 8;
 /// The pause after a failed defragmentation.
 const PAUSE: Duration = Duration::from_secs(600);
 /// The pause after a defragmentation, as a multiple of its duration.
 const TIMES_AS_LONG: u32 = 10;
-/// The pause before a defragmentation at rest, as a multiple of the last defragmentation's duration.
+/// The pause before defragmenting a nearly idle store, as a multiple of the last defragmentation's duration.
 const TIMES_AS_LONG_AT_REST: u32 = 100;
 /// The number of consecutive checks for which a condition must hold.
 const CHECKS: u32 = 6;
@@ -90,7 +91,8 @@ const FEW_REVISIONS: i64 = 1000;
 const FEW_BYTES: u64 = 4 << 20;
 
 impl Shrinking {
-    /// Makes one check, and returns the action that is due. `now` may come from any monotonic clock.
+    /// Records `sizes` as one check, and returns the action that is due, if any. `now` may come from any monotonic
+    /// clock.
     pub fn propose(&mut self, now: Duration, sizes: Sizes) -> Option<Proposal> {
         let Sizes { file, free, log, .. } = sizes;
         let rewritten = self.expected(sizes.rewritten);
@@ -121,7 +123,7 @@ impl Shrinking {
         self.next_at_rest = now + took.saturating_mul(TIMES_AS_LONG_AT_REST);
     }
 
-    /// Records a failed defragmentation.
+    /// Records a failed defragmentation, which delays the next one by `PAUSE`.
     pub fn failed(&mut self, now: Duration) {
         self.next = now + PAUSE;
     }

@@ -27,7 +27,7 @@ pub enum Remedy {
     Sweep,
     /// Drops kept history, at most down to its reserves.
     DropKeptHistory,
-    /// Compacts early.
+    /// Compacts revisions before their retention has ended.
     Compact,
 }
 
@@ -36,22 +36,23 @@ pub enum Remedy {
 pub struct Deficit {
     /// The bytes that the put lacks; never zero.
     pub lacking: u64,
-    /// The estimate for the changes in memory, which `lacking` includes.
+    /// The estimated size of the changes that are not yet flushed. `lacking` is computed with this estimate included.
     pub unflushed: u64,
     /// The extra bytes to free, so that the next puts need not wait too.
     pub slack: u64,
-    /// The data limit.
+    /// The limit for the size of all stored data.
     pub limit: u64,
-    /// The step that must still run before an earlier compaction frees its space.
+    /// The flush or sweep that must still run before an earlier compaction frees its space; `None` if there is none.
     pub pending: Option<Remedy>,
-    /// The kept history.
+    /// The size and the reserves of the kept history, which tell how much of it can be dropped.
     pub history: KeptHistoryRule,
     /// The most that an early compaction may free; 0 if there is no compactor.
     pub compactable: u64,
 }
 
 impl Deficit {
-    /// The next step, or `None` if the put must be refused. No step is taken unless it can let the put proceed.
+    /// Returns the next step that frees space for the put, or `None` if the put must be refused. Kept history is
+    /// dropped, or revisions are compacted, only if that can free enough.
     pub fn remedy(&self) -> Option<Remedy> {
         let yieldable = self.history.yieldable();
         if self.counted() == 0 {
@@ -69,7 +70,7 @@ impl Deficit {
         self.pending.or(dropping).or((self.gain_needed() <= self.compactable).then_some(Remedy::Compact))
     }
 
-    /// The kept history to drop, if that is the next step.
+    /// Returns how much kept history to drop; `None` unless `remedy` returns `DropKeptHistory`.
     pub fn shortfall(&self) -> Option<Shortfall> {
         let lacking = self.lacking.min(self.history.yieldable());
         (self.remedy() == Some(Remedy::DropKeptHistory)).then_some(Shortfall { lacking, slack: self.slack })
@@ -89,7 +90,7 @@ impl Deficit {
     }
 }
 
-/// The bounds of an early compaction.
+/// The bounds for the revision of an early compaction, which frees space before the retention has ended.
 #[derive(Clone, Copy, Debug)]
 pub struct EarlyTarget {
     /// The lowest revision that frees [`Deficit::gain_needed`].
@@ -112,12 +113,12 @@ impl EarlyTarget {
     }
 }
 
-/// The space for a defragmentation, in bytes.
+/// The sizes, in bytes, that tell whether a defragmented copy of the database file fits on the volume.
 #[derive(Clone, Copy, Debug)]
 pub struct CopySpace {
     /// The size of the database file.
     pub file: u64,
-    /// The free space that its copy needs.
+    /// The free space that the defragmented copy of the database file needs.
     pub copy: u64,
     /// The free space of the volume.
     pub free: u64,

@@ -20,13 +20,14 @@ use crate::store::RaftStore;
 /// other defect is found again at the next start, if it still exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Defect {
-    /// The leader lacks the entries that the member needs, or the member's state differs from the quorum's.
+    /// The leader has trimmed the log entries that the member needs, or the member's state differs from the quorum's.
     Behind,
     /// The database file has a corrupt row. The member can keep using the file if it gets no snapshot.
     CorruptRows,
     /// The database file cannot be used.
     CorruptFile,
-    /// The log is lost, corrupt or contradicted, or the member was removed.
+    /// The member's Raft log is lost, is corrupt, or contradicts the cluster's log or the database file; or the member
+    /// was removed. It must rejoin under a new id.
     Unusable,
 }
 
@@ -36,7 +37,8 @@ impl Defect {
         self == Defect::Unusable
     }
 
-    /// The defect that caused a departure; `None` if there is no automatic remedy.
+    /// Returns the defect behind `departure`, the reason for which the member has stopped; `None` if there is no
+    /// automatic remedy.
     pub fn of_departure(departure: &Departure) -> Option<Defect> {
         match departure {
             Departure::Behind => Some(Defect::Behind),
@@ -75,8 +77,9 @@ pub fn store_departure(
     if has_lost_log || departure.is_divergence() { StartBan::impose(fs, dir, &departure.to_string()) } else { Ok(()) }
 }
 
-/// Opens the log of a locked directory. Also returns the error of the database file, if that file is corrupt. Errors:
-/// `Corrupt` if the log is corrupt; `Io`.
+/// Opens the WAL of a locked member directory, even if its database file is corrupt. The second result is the
+/// corruption that this call has found in that file, if any. If `defect` is `CorruptFile`, the file is not checked.
+/// Errors: `Corrupt` if the log is corrupt; `Io`.
 pub fn open_log(directory: &mut MemberDirectory, defect: Option<Defect>) -> Result<(LocalWal, Option<Error>), Error> {
     if defect == Some(Defect::CorruptFile) && directory.is_member() {
         directory.overlook_database_file();

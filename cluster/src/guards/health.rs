@@ -20,17 +20,17 @@ use crate::table::MemberTable;
 /// A member is stalled if it needs this many election timeouts to apply what a quorum has already applied. One timeout
 /// would be too short: the cause of the lag is unknown, and a slow flush delays a healthy member too.
 const CATCH_UP_ELECTIONS: u32 = 5;
-/// The election timeouts between two attempts to transfer the leadership away from a leader that a quorum cannot call.
-/// Each attempt delays writes.
+/// The election timeouts between two attempts to transfer the leadership away from a leader to which a quorum cannot
+/// connect. Each attempt delays writes.
 const TRANSFER_ELECTIONS: u32 = 30;
 /// The election timeouts between two attempts of a reluctant leader to transfer the leadership. A reluctant member is
 /// one that has `--avoid-leadership` or is stopping.
 const GIVE_WAY_ELECTIONS: u32 = 5;
 
-/// Why a member is out of service.
+/// Why a member is *stalled*: it takes itself out of service, so that its clients use another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Stall {
-    /// Its volume has no space for the log, or for a flush.
+    /// The member's volume has no space for the Raft log, or for a flush.
     #[error("the volume of this member is full; free space on it or enlarge it")]
     VolumeFull,
     /// The member does not apply what the others have committed, or has lost its data directory. Both causes share this
@@ -53,13 +53,13 @@ pub enum FreeSpace {
 /// The health that a member reports. Its encoding is part of the peer protocol, so it cannot get new fields.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct MemberHealth {
-    /// The last position that it has applied.
+    /// The last Raft index that the member has applied.
     pub applied: Position,
-    /// The free space of its volume.
+    /// Whether the member's volume has enough free space.
     pub free_space: FreeSpace,
-    /// Set while it is out of service.
+    /// Why the member is out of service; `None` if it is not stalled.
     pub stall: Option<Stall>,
-    /// True if it knows a leader.
+    /// True if the member knows a leader.
     pub has_leader: bool,
     /// True if a quorum of the members can open connections to this member.
     pub is_callable: bool,
@@ -80,7 +80,7 @@ impl MemberHealth {
         MemberHealth { applied: keyspace.status().applied, free_space, stall, has_leader, is_callable }
     }
 
-    /// True if it answers its clients' reads.
+    /// True if the member can serve its clients' reads: it knows a leader and is not stalled.
     pub fn serves(&self) -> bool {
         self.has_leader && self.stall.is_none()
     }
@@ -101,13 +101,13 @@ pub enum PeerHealth {
 /// Everything that one member knows when it decides on a `HealthAction`.
 #[derive(Debug)]
 pub struct HealthTable<'a> {
-    /// This member.
+    /// The id of the member that decides.
     pub id: MemberId,
-    /// Its term and leader.
+    /// This member's Raft term, and the leader that it knows.
     pub standing: Standing,
-    /// Its table of members.
+    /// The cluster's membership, as this member knows it.
     pub members: &'a MemberTable,
-    /// Its own health.
+    /// This member's own health.
     pub own: MemberHealth,
     /// The health of the other members.
     pub peers: BTreeMap<MemberId, PeerHealth>,
@@ -120,9 +120,10 @@ pub struct HealthTable<'a> {
 /// An action that the health rules ask a member to take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HealthAction {
-    /// Go out of service, or back into it.
+    /// Take this member out of service for the given reason, or with `None` put it back into service.
     SetStall(Option<Stall>),
-    /// Start or stop raising NOSPACE when this member's volume is nearly full. The alarm stops the puts of all members.
+    /// With true, raise NOSPACE while this member's volume is nearly full, because the other voters with free space are
+    /// no quorum. With false, stop that. The alarm stops the puts of all members.
     SetVolumeNeeded(bool),
     /// Drop the part of the log that is kept only for lagging members.
     ShedLog,
@@ -148,10 +149,11 @@ pub enum HealthAction {
 pub struct HealthRules {
     standing: Standing,
     full_since: Option<Duration>,
-    /// A position that this member has not applied, and the time since which a quorum is known to have applied it.
+    /// A Raft index that this member has not applied, and the time since which a quorum is known to have applied it.
     behind: Option<(Position, Duration)>,
     is_volume_needed: bool,
-    /// The position that the successor of a reluctant leader must have applied, and the deadline for that.
+    /// The Raft index that a successor must have applied before this reluctant leader transfers the leadership to it.
+    /// After the deadline beside it, `give_way` picks a newer index.
     give_way_at: Option<(Position, Duration)>,
     /// The earliest time at which an action is repeated while its cause lasts. `next_transfer` is the same limit for
     /// leadership transfers.
@@ -190,7 +192,8 @@ impl HealthRules {
         actions
     }
 
-    /// The leadership transfer that a leader without a stall should begin, if any.
+    /// Returns the leadership transfer that this leader, which is not stalled, should begin because a quorum cannot
+    /// connect to it or because it is reluctant. Returns `None` if no transfer is due.
     fn transfer(&mut self, now: Duration, election: Duration, table: &HealthTable<'_>) -> Option<HealthAction> {
         if now < self.next_transfer {
             return None;
@@ -208,8 +211,8 @@ impl HealthRules {
     }
 
     /// Returns the action that transfers the leadership from a reluctant leader to `successor`, once `successor` has
-    /// applied what this leader had applied at an earlier call. Good health alone does not show that, because a lagging
-    /// member keeps serving for a while.
+    /// applied what this leader had applied at an earlier call. Returns `None` until then. Good health alone does not
+    /// show that `successor` has caught up, because a lagging member keeps serving for a while.
     fn give_way(
         &mut self,
         now: Duration,
@@ -286,7 +289,8 @@ impl HealthTable<'_> {
         }
     }
 
-    /// The last position that a quorum without this member is known to have applied.
+    /// Returns the highest Raft index that a quorum without this member is known to have applied; `None` if too few
+    /// other voters have reported their health.
     pub fn applied_by_others(&self) -> Option<Position> {
         let of_other = |id| self.health_of(id).filter(|_| id != self.id).map(|health| health.applied);
         let is_of_quorum = |position: &Position| self.members.majority(|id| of_other(id) >= Some(*position));
@@ -314,7 +318,8 @@ impl HealthTable<'_> {
     }
 
     /// Chooses the next leader among the other voters that serve clients and accept connections from a quorum. It
-    /// prefers a voter that does not avoid the leadership, and then the one that has applied the most.
+    /// prefers a voter that does not avoid the leadership, and then the one that has applied the most. Returns `None`
+    /// if no voter qualifies.
     fn callable_successor(&self) -> Option<MemberId> {
         let candidates = self.members.voters().filter(|id| *id != self.id);
         let fit =

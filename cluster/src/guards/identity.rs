@@ -34,46 +34,47 @@ const DEFAULT_NAME: &str = "default";
 pub struct PeerGreeting {
     /// The id of the sender's cluster.
     pub cluster: u64,
-    /// The sender.
+    /// The sender's member id.
     pub from: MemberId,
     /// The member that the sender wants to call.
     pub to: MemberId,
     /// The random id of the sender's directory.
     pub directory: u64,
-    /// The edition of the sender's table of members. A receiver accepts a sender that is missing from its own table if
-    /// this edition is higher, so that a lagging member can follow a leader that joined recently.
+    /// The edition (version number) of the sender's table of members. A receiver accepts a sender that is missing from
+    /// its own table if this edition is higher, so that a lagging member can follow a leader that joined recently.
     pub edition: u64,
-    /// The sender's peer URLs in that table.
+    /// The sender's peer URLs, according to its own table of members.
     pub peer_urls: Vec<String>,
-    /// The sender's clock.
+    /// The sender's wall-clock time, in milliseconds.
     pub wall_ms: u64,
-    /// The sender's token, and the member that it expects to reach. `None` until [`addressed`](Self::addressed) sets
-    /// it.
+    /// The sender's `--initial-cluster-token`, and the member that it expects to reach. `None` until
+    /// [`addressed`](Self::addressed) sets it.
     #[serde(skip)]
     pub claim: Option<Claim>,
-    /// A random number that identifies the sender's process, if it is a running member.
+    /// A random number that identifies the sender's process; `None` unless the sender is a running member.
     #[serde(skip)]
     pub incarnation: Option<u64>,
-    /// The least time that the sender adds to every lease when it becomes the leader, if it is a running member.
+    /// The least time that the sender adds to every lease when it becomes the leader; `None` unless the sender is a
+    /// running member.
     #[serde(skip)]
     pub lease_grace: Option<Duration>,
 }
 
-/// The caller's token, and its description of the receiver.
+/// The caller's cluster token, and the name and directory id that it expects the receiver to have.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Claim {
-    /// Its `--initial-cluster-token`; `None` from a command that was given none.
+    /// The caller's `--initial-cluster-token`; `None` if the caller is a CLI command that was given no token.
     pub token: Option<String>,
-    /// The receiver according to the caller's table; `None` if that member has never started.
+    /// The receiver's name and directory id in the caller's table of members; `None` if that member has never started.
     pub expected: Option<ExpectedMember>,
 }
 
 /// The published name and directory of the member that a caller expects.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExpectedMember {
-    /// Its name.
+    /// The expected member's `--name`.
     pub name: String,
-    /// The random id of its directory.
+    /// The random id of the expected member's data directory.
     pub directory: u64,
 }
 
@@ -86,16 +87,16 @@ pub enum PeerRefusal {
          and after a restore give all members the same snapshot"
     )]
     OtherCluster,
-    /// The receiver is another member, or does not know the sender.
+    /// The receiver is not the member or the data directory that the sender expects, or it does not know the sender.
     #[error(
         "another member answers at that URL, it runs on another data directory than before, \
          or it does not know this one yet"
     )]
     Stranger,
-    /// The sender was removed.
+    /// The sender was removed from the cluster.
     #[error("this member was removed")]
     Removed,
-    /// The sender has run on another directory before.
+    /// The sender's member id is known with another data directory, so the sender may have lost its Raft log and votes.
     #[error("this member has run on another data directory before")]
     OtherDirectory,
     /// The sender was removed, and so was the member that it calls; another member answers at that address. The sender
@@ -113,7 +114,7 @@ pub enum PeerRefusal {
     Vacant,
 }
 
-/// A server as its flags describe it.
+/// The cluster token and the member name from this server's flags.
 #[derive(Clone, Debug)]
 pub struct ServerIdentity {
     /// `--initial-cluster-token`.
@@ -136,15 +137,15 @@ pub enum Kinship {
     Foreign,
 }
 
-/// How another member has answered this one's last probe.
+/// Whether another member accepted this member's identity at the last probe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reception {
-    /// It has not answered.
+    /// The other member has not answered.
     #[default]
     Silent,
-    /// It has accepted this member.
+    /// The other member has accepted this member's greeting.
     Accepts,
-    /// It has refused this member.
+    /// The other member has refused this member's greeting, for the given reason.
     Refuses(PeerRefusal),
 }
 
@@ -311,15 +312,16 @@ impl ServerIdentity {
         caller.token().is_some_and(|token| token != self.token && token != DEFAULT_TOKEN)
     }
 
-    /// Returns `OtherCluster` if `caller` sends a token that differs from this server's. This check is for callers that
-    /// are not members: a server that asks for its member id, or the command `resize`.
+    /// Returns `OtherCluster` if `caller` sends a token that differs from this server's, and `None` to accept it. This
+    /// check is for callers that are not members: a server that asks for its member id, or the command `resize`.
     pub fn refusal_of_outsider(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
         caller.token().is_some_and(|token| token != self.token).then_some(PeerRefusal::OtherCluster)
     }
 
     /// Checks a `caller` that asks to receive its Raft messages over a connection that it has opened itself. Returns
-    /// `OtherCluster` if the two tokens differ and neither is the default. Such a caller has not been reached at its
-    /// member's peer URLs, so another token is taken to mean that it runs on a copy of that member's data.
+    /// `OtherCluster` if the two tokens differ and neither is the default, and `None` to accept the caller. Such a
+    /// caller has not been reached at its member's peer URLs, so another token is taken to mean that it runs on a copy
+    /// of that member's data.
     pub fn refusal_of_collector(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
         (self.is_drill(caller) && self.token != DEFAULT_TOKEN).then_some(PeerRefusal::OtherCluster)
     }
@@ -360,10 +362,10 @@ impl ServerIdentity {
 /// Why a server at a member's peer URLs may not replace that member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Mismatch {
-    /// The tokens differ.
+    /// The server's `--initial-cluster-token` differs from the cluster's.
     #[error("the cluster has another --initial-cluster-token")]
     Token,
-    /// The member has this other name.
+    /// The server's `--name` differs from the member's. The `String` is the member's name.
     #[error("the cluster's member at these peer URLs is {0:?}; give this server that --name, or remove the member")]
     Name(String),
 }

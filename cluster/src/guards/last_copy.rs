@@ -18,25 +18,28 @@ use crate::records::LogPoint;
 use crate::store::RaftStore;
 pub use crate::store::TermEnds;
 
-/// A locked directory that is to get a snapshot.
+/// A member's locked data directory, into which a Raft snapshot is to be installed.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotReceiver<'a> {
     /// The id of the directory's member, or of the member that it is to become.
     pub id: MemberId,
-    /// Its files.
+    /// The locked data directory.
     pub directory: &'a MemberDirectory,
-    /// Its log.
+    /// The Raft log in that directory.
     pub store: &'a RaftStore,
     /// The file system of `dir`.
     pub fs: &'a dyn FileSystem,
-    /// Its path.
+    /// The path of the data directory.
     pub dir: &'a Path,
 }
 
 impl SnapshotReceiver<'_> {
-    /// Returns true if this member can install the snapshot at `point`. If `terms`, the sender's list of terms, shows
-    /// that the snapshot lacks writes of this member, the member's files are first copied to `diverged/`. Errors: the
-    /// member's log has diverged, which a `StartBan` records for later starts; those of the files.
+    /// Checks the snapshot at `point` before it is installed. Returns true if `install` may follow. Returns false, and
+    /// changes nothing, if the snapshot does not list this member, or is too old for this member's log.
+    ///
+    /// If `terms`, the sender's list of terms, shows that an acceptable snapshot lacks writes of this member, the
+    /// member's files are first copied to `diverged/`. Errors: the member's log has diverged, which a `StartBan`
+    /// records for later starts; file errors.
     pub fn accepts(self, point: &LogPoint, terms: &TermEnds) -> Result<bool, Departure> {
         let SnapshotReceiver { id, directory, store, fs, dir } = self;
         if !directory.is_member() {
@@ -63,8 +66,9 @@ impl SnapshotReceiver<'_> {
         Ok(true)
     }
 
-    /// Replaces the database file by an accepted snapshot, once all chunks have arrived. Errors: those of the chunks
-    /// and the files.
+    /// Replaces the database file by the snapshot in `chunks`, which `accepts` has approved, once all chunks have
+    /// arrived. The Raft log then continues from `point`. Errors: those of `chunks`; file errors; `WalMismatch` if the
+    /// snapshot is not at `point.index`.
     pub fn install(
         self,
         point: LogPoint,

@@ -14,14 +14,14 @@ const LEAVING_ELECTIONS: u32 = 5;
 #[derive(Debug, Default)]
 pub struct LeavePermits {
     term: u64,
-    /// Until this time a permitted member may still be leaving, so no other is permitted.
+    /// The earliest time for the next permit. Until then, the last permitted member may still be leaving service.
     closed_until: Duration,
 }
 
-/// A member's request to leave service.
+/// A member's request to the leader for a permit to stop serving and fetch a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaveRequest {
-    /// The member.
+    /// The member that asks for the permit.
     pub from: MemberId,
     /// The leader's term.
     pub term: u64,
@@ -32,9 +32,9 @@ pub struct LeaveRequest {
 }
 
 impl LeavePermits {
-    /// Returns true if the member `request.from` may leave service. For that, the other voters must all be healthy and
-    /// form a quorum. Also, `LEAVING_ELECTIONS` election timeouts must have passed since the last permit, and since the
-    /// first request of this term.
+    /// Returns true, and records the permit, if the member `request.from` may leave service. For that, the other voters
+    /// must all be healthy and form a quorum. Also, `LEAVING_ELECTIONS` election timeouts must have passed since the
+    /// last permit, and since the first request of this term.
     pub fn grant(&mut self, request: LeaveRequest, table: &MemberTable, is_healthy: impl Fn(MemberId) -> bool) -> bool {
         let leaving_until = request.now + LEAVING_ELECTIONS * request.election;
         if self.term != request.term {

@@ -20,7 +20,7 @@ use storage::MemberId;
 pub struct ReluctantMembers(Arc<Mutex<BTreeSet<MemberId>>>);
 
 impl ReluctantMembers {
-    /// Records whether a member avoids the leadership.
+    /// Records whether the member `id` avoids being the leader.
     pub fn set(&self, id: MemberId, is_reluctant: bool) {
         if is_reluctant {
             self.0.lock().insert(id);

@@ -15,14 +15,14 @@ use storage::MemberId;
 /// For this many heartbeat intervals, a search asks only the member `first`, unless that member refuses sooner.
 const HEAD_START: u32 = 2;
 
-/// The search for a member that performs one renewal. Times count from the start of the search.
+/// Schedules whom to ask for one lease renewal, until the leader is found. Times count from the start of the search.
 #[derive(Debug)]
 pub struct RenewerSearch {
     heartbeat: Duration,
     pause_max: Duration,
     /// When to ask each member next. A member is left out while its answer is pending.
     due: BTreeMap<MemberId, Duration>,
-    /// The last pause of each member that has refused.
+    /// For each member that has refused, the latest delay before it is asked again.
     pauses: BTreeMap<MemberId, Duration>,
 }
 
@@ -51,7 +51,8 @@ impl RenewerSearch {
         self.due.values().min().copied()
     }
 
-    /// Records that a member has refused, or has not answered in time.
+    /// Records that the member `of` has refused the renewal or has not answered in time, and schedules a retry. The
+    /// first refusal also makes the other voters due at once.
     pub fn record_refusal(&mut self, of: MemberId, now: Duration) {
         if self.pauses.is_empty() {
             self.due.values_mut().for_each(|at| *at = now);
@@ -62,7 +63,8 @@ impl RenewerSearch {
         self.due.insert(of, now + pause);
     }
 
-    /// Records that a member has become known as the leader. Its earlier refusals no longer count.
+    /// Records that `leader` is now known to lead, and resets its backoff. It is due at once, unless its answer is
+    /// pending.
     pub fn record_leader(&mut self, leader: MemberId, now: Duration) {
         self.pauses.remove(&leader);
         self.due.entry(leader).and_modify(|at| *at = now);

@@ -1,4 +1,4 @@
-//! Decides by quorum which member is wrong when their states differ.
+//! Decides by quorum which member is wrong when the members' keyspaces differ.
 
 use std::collections::BTreeMap;
 
@@ -7,23 +7,25 @@ use storage::MemberId;
 use crate::store::RaftStore;
 use crate::table::MemberTable;
 
-/// The result of a comparison, for the member that asked.
+/// The result of comparing this member's state with the states that the other members report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// A quorum has the same state.
+    /// A quorum has the same state as this member.
     Sound,
-    /// No answer differs, but too few came.
+    /// No reported state differs from this member's, but fewer than a quorum have answered.
     Unknown,
-    /// A quorum has another state.
+    /// A quorum agrees on a state that differs from this member's, so this member is wrong.
     Outvoted,
-    /// Answers differ, and the voters that could decide are silent, or are changing.
+    /// The states differ, but no decision is possible yet: no state has a quorum and some voters have not answered, or
+    /// the membership has changed since the comparison.
     Undecided,
     /// All voters have answered, and no state has a quorum.
     Split,
 }
 
 impl Verdict {
-    /// Compares the state `own` with the members' `answers`, which include this member's own.
+    /// Compares the state `own` with the members' `answers`, which include this member's own. `agree` returns true if
+    /// two states match.
     pub fn of<T>(
         own: &T,
         answers: &BTreeMap<MemberId, T>,

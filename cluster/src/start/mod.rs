@@ -15,7 +15,8 @@ use crate::store::RaftStore;
 /// The flags that decide a start.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StartFlags {
-    /// Whether this is a member of a cluster; `None` leaves that to the directory.
+    /// True to run as a Raft member, false to run as a single node without Raft. With `None`, the contents of the data
+    /// directory decide.
     pub replicated: Option<bool>,
     /// `--initial-cluster-state=existing`.
     pub must_exist: bool,
@@ -29,7 +30,7 @@ pub struct StartFlags {
     pub has_backup: bool,
     /// `--restore-if-missing`.
     pub restores: bool,
-    /// `None` if the flags of a member are invalid, which stops only a member.
+    /// The flags that only a cluster member uses; `None` if they are invalid. A single node starts despite `None`.
     pub member: Option<MemberFlags>,
 }
 
@@ -54,14 +55,14 @@ impl MemberFlags {
     }
 }
 
-/// What a start knows apart from the directory and the flags.
+/// The inputs of `next_step` other than the data directory and the flags, including the results of earlier steps.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StartFacts {
-    /// The step that has just run.
+    /// The step that has just run; `None` before the first step.
     pub last: Option<StartStep>,
     /// True if `MemberAdd` is turning this single node into a member.
     pub grows: bool,
-    /// Why the process has restarted, if it has.
+    /// The defect for which the server has restarted itself; `None` at an ordinary start.
     pub defect: Option<Defect>,
     /// `--wal-dir` contains the WAL of an etcd.
     pub has_etcd_wal: bool,
@@ -77,18 +78,18 @@ pub struct StartFacts {
     pub log: Option<LogState>,
 }
 
-/// A locked directory, as Raft's log sees it.
+/// What a locked data directory contains and, for a member's, whether its Raft log continues its database file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogState {
-    /// It has no data.
+    /// The directory has no data.
     New,
-    /// It has the data of a single node.
+    /// The directory has the data of a single node, which runs without Raft.
     Single,
     /// The directory is a member's, and its Raft log has all entries after the position of the database file.
     Whole,
-    /// It is a member's, and its database file is missing or older than the log's first entry.
+    /// The directory is a member's, and its database file is missing or older than the log's first entry.
     Gap,
-    /// It is a member's, and its database file differs from the quorum's.
+    /// The directory is a member's, and its database file differs from the quorum's.
     Outvoted,
 }
 
@@ -110,15 +111,16 @@ impl LogState {
 /// One step of a start. A step that fails ends the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StartStep {
-    /// Complete an interrupted migration that was exchanging the folder `member`, or moving files into it.
+    /// Complete an interrupted migration from etcd that was exchanging the folder `member`, or moving files into it.
     FinishMigration,
-    /// Migrate etcd's data in place.
+    /// Convert etcd's data in this directory to Sternpost's format, for `--adopt-etcd-data`.
     Adopt,
-    /// Warn that etcd's folder lies beside our data.
+    /// Warn that the data directory has etcd's database as well as Sternpost's data.
     WarnOfEtcdFolder,
-    /// Restore the backup, if there is one.
+    /// Restore the backup into this directory without data, for `--restore-if-missing`, if a backup exists.
     Restore,
-    /// Search the directory for remains of a store, and the bucket for its backup.
+    /// Search the directory for remains of an earlier store, and the backup bucket for a backup of one. The result goes
+    /// into `StartFacts::has_former_store`.
     CheckFormerStore,
     /// Ask the cluster for a new member id in place of this server's old one, then set the unusable files aside.
     Replace,
@@ -128,16 +130,16 @@ pub enum StartStep {
     Nest,
     /// Turn a member's directory into a single node's.
     LeaveCluster,
-    /// Serve as a single node. This is a last step.
+    /// Serve as a single node, without Raft. No step follows.
     ServeAlone,
     /// Before bootstrapping a cluster of one, listen briefly on the peer URLs. A call there may show that an existing
     /// cluster expects this server as its member.
     AwaitCallers,
     /// Lock the directory, and open Raft's log.
     OpenWal,
-    /// A step on the locked directory.
+    /// Run one step that prepares the locked directory for Raft.
     Prepare(LogStep),
-    /// Serve as a member. This is a last step.
+    /// Serve as a cluster member. No step follows.
     Serve,
 }
 
@@ -154,7 +156,7 @@ pub enum LogStep {
     KeepOutvoted,
     /// Fetch a snapshot from another member.
     Resync,
-    /// Make a cluster of one from a single node.
+    /// Convert a single node's data directory into that of a cluster with one member.
     Convert,
     /// Become a member with the cluster id, member id and table of members that `--rejoin` has found.
     TakeMemberEntry,
@@ -173,13 +175,13 @@ pub enum LogStep {
 /// Why the directory and the flags do not allow a start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StartRefusal {
-    /// The directory or its identity cannot be read.
+    /// The data directory, or the file that identifies its store, cannot be read.
     Unreadable(Error),
     /// etcd's folder has a write-ahead log, but no database file.
     EtcdDatabaseMissing,
     /// The directory is empty, and `--wal-dir` contains the WAL of an etcd.
     BesideEtcdWal,
-    /// The directory has both our data and etcd's.
+    /// `--adopt-etcd-data` is given, but the directory has Sternpost's data as well as etcd's database.
     TwoStores,
     /// `--restore-if-missing` is given to a member.
     RestoreOfMember,
@@ -195,7 +197,8 @@ pub enum StartRefusal {
     BesideFormerStore,
     /// `--force-new-cluster` is given to a member whose database file is missing or older than its log.
     ForceWithoutState,
-    /// The directory has a [`StartBan`](storage::dir::StartBan).
+    /// The directory has a [`StartBan`](storage::dir::StartBan): its Raft log is lost or has diverged, so the member
+    /// must not vote again.
     Banned,
 }
 
@@ -223,7 +226,7 @@ struct Start<'a> {
 }
 
 impl Start<'_> {
-    /// True if neither this step nor a later one has run.
+    /// True if neither `step` nor a later step has run.
     fn is_ahead(&self, step: StartStep) -> bool {
         self.facts.last < Some(step)
     }
@@ -291,7 +294,7 @@ impl Start<'_> {
             (true, false) => Ok(Some(StartStep::Adopt)),
             (true, true) => Err(StartRefusal::TwoStores),
             (false, true) => Ok(Some(StartStep::WarnOfEtcdFolder)),
-            // Opening the store will refuse this directory, with a message that names the flag.
+            // No refusal is needed here: opening the store will fail, with a message that names `--adopt-etcd-data`.
             (false, false) => Ok(None),
         }
     }

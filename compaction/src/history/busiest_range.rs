@@ -1,9 +1,10 @@
 //! Finds the key or prefix that has the most bytes of kept history.
 //!
-//! That range loses its oldest versions first when space is needed. A *folder* is a key prefix that ends with `/`. If
-//! no key or prefix within a folder has 1/16 of all bytes, the whole folder is chosen.
+//! That range loses its oldest versions first when space is needed. *Kept history* is the old versions that the store
+//! retains after a compaction. A *folder* is a key prefix that ends with `/`. If no key or prefix within a folder has
+//! 1/16 of all bytes, the whole folder is chosen.
 
-/// A key or a folder can be evicted by itself if it has at least `1 / BUSY_SHARE` of the bytes.
+/// Kept history is dropped from one key or folder alone only if it has at least `1 / BUSY_SHARE` of all kept history.
 const BUSY_SHARE: u64 = 16;
 /// The number of gaps from which evictions get coarser. Each eviction leaves a gap: a key range whose kept history
 /// begins later than that of the other keys. A flush compares each key with every gap, so gaps must stay few. From this
@@ -16,23 +17,23 @@ const STEP_SHARE: u64 = 4;
 /// A group of small keys is narrowed to a longer prefix if that leaves out at most `1 / OUTSIDE_SHARE` of its bytes.
 const OUTSIDE_SHARE: u64 = 8;
 
-/// The bytes of one key, or of keys with a common prefix.
+/// The size of the kept history of one key, or of all keys with a common prefix.
 #[derive(Clone, Copy, Debug)]
 pub struct NamedBytes<'a> {
     /// The key or the prefix.
     pub name: &'a [u8],
-    /// False for a prefix.
+    /// True if `name` is one key, false if it is a prefix.
     pub is_whole_key: bool,
-    /// The bytes of its kept history.
+    /// The bytes of kept history of that key or prefix.
     pub bytes: u64,
 }
 
-/// The range that loses kept history next.
+/// The key or prefix whose kept history is dropped next.
 #[derive(Debug, PartialEq, Eq)]
 pub struct BusyRange {
     /// A key or a prefix; empty for all keys.
     pub name: Vec<u8>,
-    /// False for a prefix.
+    /// True if `name` is one key, false if it is a prefix.
     pub is_whole_key: bool,
     /// The bytes that the range loses in one step, provided that the other ranges can free the remainder.
     pub step_bytes: u64,
@@ -84,7 +85,7 @@ fn busiest_above(mut names: Vec<NamedBytes<'_>>, share: u64) -> BusyRange {
     }
 }
 
-/// The sorted names that begin with a prefix.
+/// The keys and prefixes that begin with `prefix`, sorted, each with the size of its kept history.
 #[derive(Clone, Copy)]
 struct NameGroup<'a> {
     prefix: &'a [u8],
@@ -114,7 +115,8 @@ impl<'a> NameGroup<'a> {
         groups.filter_map(move |names| Some(NameGroup { prefix: longer(names.first()?), names }))
     }
 
-    /// Extends the prefix while it covers most of the bytes, so that a quiet key beside many busy ones is left out.
+    /// Extends `prefix` byte by byte while it still covers most of the group's kept history. That leaves out a rarely
+    /// written key beside many busy ones.
     fn narrowed(mut self) -> NameGroup<'a> {
         let most = self.bytes() - self.bytes() / OUTSIDE_SHARE;
         while let Some(child) = self.children(|rest| rest.len().min(1)).find(|child| child.bytes() >= most)

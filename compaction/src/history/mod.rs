@@ -1,4 +1,6 @@
-//! When kept history is dropped, and which. For `storage`; no stable API.
+//! Decides when to drop kept history, the versions retained after a compaction, and which.
+//!
+//! For `storage`; no stable API.
 
 mod busiest_range;
 mod rule;
@@ -60,7 +62,7 @@ pub enum LossCause {
     WaitingWrite,
     /// A client's compaction erased the kept history below its revision. An apiserver's routine compaction does not.
     Compaction,
-    /// The store had too many forgotten key ranges, so it merged two of them into the range of their common prefix. The
-    /// other keys with that prefix lost their kept history too.
+    /// The store tracked too many key ranges whose kept history was dropped, so it merged two of them into the range of
+    /// their common prefix. The other keys with that prefix lost their kept history too.
     Join,
 }

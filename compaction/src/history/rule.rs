@@ -17,18 +17,21 @@ use super::{KeptBytes, LossCause, OldVersions};
 const LIMIT_SHARE: u64 = 8;
 /// With compression, kept history may by default use more, as long as `1 / FREE_SHARE` of the data limit stays free.
 const FREE_SHARE: u64 = 4;
-/// The oldest retained revision advances this many times per retention period, within the two bounds below.
+/// Expired kept history is dropped this many times per retention period. `AGE_STEP_MIN` and `AGE_STEP_MAX` bound the
+/// interval.
 const AGE_STEPS: u32 = 16;
 const AGE_STEP_MIN: Duration = Duration::from_secs(1);
 const AGE_STEP_MAX: Duration = Duration::from_secs(300);
-/// Each reserve is `1 / RESERVE_SHARE` of the data limit, up to a maximum.
+/// Each kind of old versions has a reserve that is not dropped: `1 / RESERVE_SHARE` of the data limit, and at most
+/// `RESERVE_BYTES_MAX`.
 const RESERVE_SHARE: u64 = 64;
 const RESERVE_BYTES_MAX: u64 = 32 << 20;
 /// Enforcing kept history's limit leaves the replaced versions `1 / REPLACED_SHARE` of that limit, and drops deleted
 /// keys instead. Under Kubernetes, most kept history is deleted pods. Without this share, no old version would remain
 /// to compare a changed object with.
 const REPLACED_SHARE: u64 = 8;
-/// A drop that enforces the limit frees an extra `1 / SLACK_SHARE` of the limit, because each drop costs a commit.
+/// Dropping replaced versions to enforce kept history's limit frees up to `1 / SLACK_SHARE` of that limit in addition,
+/// because each drop costs a commit. `SLACK_SHARE_OF_DELETIONS` is the same for deleted keys.
 const SLACK_SHARE: u64 = 8;
 const SLACK_SHARE_OF_DELETIONS: u64 = 32;
 
@@ -39,12 +42,12 @@ pub fn default_limit(data_limit: u64, compressed: Option<u64>) -> u64 {
     unused.max(data_limit / LIMIT_SHARE)
 }
 
-/// How often versions are dropped for their age.
+/// Returns the interval at which kept history older than `retention` is dropped.
 pub fn age_step(retention: Duration) -> Duration {
     (retention / AGE_STEPS).clamp(AGE_STEP_MIN, AGE_STEP_MAX)
 }
 
-/// The kept history and its bounds, in bytes.
+/// Decides how much kept history to drop, from its size, its limit and the reserve of each kind, all in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct KeptHistoryRule {
     kept: KeptBytes,
@@ -55,7 +58,7 @@ pub struct KeptHistoryRule {
 /// The space that waiting writes lack, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Shortfall {
-    /// Zero if no write waits for kept history to be dropped.
+    /// The bytes that the waiting writes lack; zero if no write waits for kept history to be dropped.
     pub lacking: u64,
     /// The extra bytes to free, so that the next writes need not wait too.
     pub slack: u64,
@@ -89,12 +92,14 @@ impl KeptHistoryRule {
         Shortfall { lacking: self.yieldable(), slack: 0 }
     }
 
-    /// The bytes by which the two reserves are not yet full.
+    /// Returns the bytes that kept history still lacks to fill its two reserves, for replaced versions and deleted
+    /// keys.
     pub(crate) fn unfilled_reserves(&self) -> u64 {
         2 * self.reserve - (self.kept.total() - self.yieldable())
     }
 
-    /// The kept history to drop next, if any.
+    /// Returns the kept history to drop next: for the writes in `shortfall` if that frees enough for them, otherwise to
+    /// enforce kept history's limit. Returns `None` if neither applies.
     pub fn demand(&self, shortfall: Shortfall) -> Option<Demand> {
         self.for_writes(shortfall).or_else(|| self.for_limit())
     }

@@ -30,7 +30,7 @@ pub trait VersionRule: Debug + Send + Sync {
     /// `key` is encrypted.
     fn fate(&self, key: &[u8], value: &[u8], is_encrypted_later: bool) -> Fate;
 
-    /// True for a value that is encrypted.
+    /// True if `value` is encrypted.
     fn is_encrypted(&self, value: &[u8]) -> bool;
 
     /// True if the rule does not recognise the format of `value`, such as a value that is no Kubernetes object. If such
