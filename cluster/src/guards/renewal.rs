@@ -51,8 +51,9 @@ impl RenewerSearch {
         self.due.values().min().copied()
     }
 
-    /// Records that the member `of` has refused the renewal or has not answered in time, and schedules a retry. The
-    /// first refusal also makes the other voters due at once.
+    /// Records that the member `of` has refused to renew a client's lease, or has not answered in time. It is asked
+    /// again after an exponential backoff. After the first refusal, the other voters are asked at once, because one of
+    /// them may be the leader.
     pub fn record_refusal(&mut self, of: MemberId, now: Duration) {
         if self.pauses.is_empty() {
             self.due.values_mut().for_each(|at| *at = now);

@@ -124,7 +124,9 @@ impl Membership {
         self.check_renewal(&caller, id).await.map(|()| ttl)
     }
 
-    /// Like `renew_for`, but the answer reflects all acknowledged writes, and has a revision.
+    /// Renews the lease `id` with `renew_for`, and then waits until this member has applied all acknowledged writes.
+    /// Returns the TTL and the store's revision after that wait. Also refuses, with `None`, if the lease was granted or
+    /// revoked since the renewal.
     pub(super) async fn catch_up_and_renew_for(&self, caller: Caller, id: LeaseId) -> Option<Renewal> {
         let ttl = self.renew_for(caller.clone(), id).await?;
         self.keyspace.replica().caught_up().await.ok()?;

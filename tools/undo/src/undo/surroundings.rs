@@ -29,7 +29,8 @@ pub(super) struct Surroundings {
     pub(super) address_users: Vec<AddressUsers>,
     pub(super) restored: HashSet<Bytes>,
     pub(super) gone_containers: HashSet<Bytes>,
-    /// The uids of the owners that exist.
+    /// The uids of those owners of the planned objects that exist and are not terminating. If the user may not list
+    /// the objects, all owners count as living.
     pub(super) living_owners: HashSet<String>,
     pub(super) rollout_owners: PossibleOwners,
 }
