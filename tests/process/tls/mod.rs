@@ -342,7 +342,7 @@ async fn a_foreign_older_or_expired_list_is_logged_and_lifts_no_revocation() {
     write(&secured.file("list"), &foreign);
     secured.server.spawn();
     assert_eq!(secured.server.wait().await.code(), Some(1));
-    secured.server.await_line("no authority of --trusted-ca-file signed this list").await;
+    secured.server.await_line("no CA in --trusted-ca-file signed this list").await;
     write(&secured.file("list"), &secured.ca.revoke_days_ago(3, &[7]));
     secured.server.start_again().await;
     secured.server.await_line("--client-crl-file has expired").await;

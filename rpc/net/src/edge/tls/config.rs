@@ -198,7 +198,7 @@ fn verifier(
         let in_use = in_use.map(Vec::as_slice).unwrap_or_default();
         let refusal = |error| match error {
             RevocationError::UnknownSigner => file.refuse(format_args!(
-                "no authority of --{} signed this list; that file must hold the certificate of its issuer",
+                "no CA in --{} signed this list; that file must hold the certificate of its issuer",
                 flags.trusted_ca_file
             )),
             other => file.refuse(other),

@@ -110,7 +110,7 @@ pub(super) fn certificate_flaw(error: &CertificateError, flags: &TlsFlags) -> St
             &format!("a CA in its chain or in --{} is not valid yet", flags.trusted_ca_file)
         }
         CertificateError::Revoked => &"it is revoked",
-        CertificateError::UnknownIssuer => &format!("no authority of --{} issued it", flags.trusted_ca_file),
+        CertificateError::UnknownIssuer => &format!("no CA in --{} issued it", flags.trusted_ca_file),
         CertificateError::BadSignature => &"a signature is wrong, or made with an RSA key below 2048 bits",
         CertificateError::InvalidPurpose => &"its extended key usage lacks clientAuth",
         CertificateError::NotValidForNameContext { expected, .. } => {

@@ -108,7 +108,7 @@ mod tests {
             (ca.issue("m", &[], |own| own.extended_key_usages = vec![ServerAuth]), Some("lacks clientAuth")),
             (ca.issue("m", &[], |own| own.extended_key_usages = vec![ClientAuth]), Some("lacks serverAuth")),
             (ca.issue("m", &[], |own| own.not_before = own.not_after), Some("not valid yet")),
-            (TestCa::new("other").issue("m", &[], |_| ()), Some("no authority of --peer-trusted-ca-file")),
+            (TestCa::new("other").issue("m", &[], |_| ()), Some("no CA in --peer-trusted-ca-file")),
             (ca.issue("m", &[], expired), None),
             (ca.issue("m", &[], |_| ()), None),
         ] {

@@ -94,7 +94,7 @@ fn a_listed_certificate_admits_only_its_own_bytes() {
     let issuer = root(|_| {});
     let issued = [issuer.client("a").der()];
     check(&issued, &issued, ACCEPTED);
-    check(&issued, &[issuer.client("a").der()], "no authority");
+    check(&issued, &[issuer.client("a").der()], "no CA in");
 
     // Version 1 has no CA flag, and only a root is taken for a CA.
     let client = intermediate(&issuer);
@@ -211,5 +211,5 @@ async fn a_renewed_ca_keeps_the_connections_that_are_older_than_it() {
 
     fs::write(dir.path().join("ca"), TestCa::new("another").pem).expect("a file");
     tls.current();
-    assert!(refused.await.contains("no authority"));
+    assert!(refused.await.contains("no CA in"));
 }
