@@ -256,3 +256,39 @@ async fn a_server_answers_as_soon_as_it_has_started() {
         println!("a start on a {disk} disk: least {:.1?}, median {:.1?}", times[0], times[4]);
     }
 }
+
+/// The workspace leaves h2's debug assertions on, as the profile of an embedding program does.
+#[tokio::test]
+async fn a_client_that_leaves_during_an_early_reply_stops_no_server() {
+    let mut server = simulated().await;
+    let socket = tokio::net::TcpStream::connect(address_of(&server)).await.unwrap();
+    let (mut sender, connection) =
+        h2::client::Builder::new().initial_window_size(1).handshake::<_, &[u8]>(socket).await.unwrap();
+    let connection = tokio::spawn(connection);
+    let get_version = || http::Request::get(format!("{}/version", server.endpoint())).body(()).unwrap();
+
+    // The requests stay open. A client that reads on gets the whole reply.
+    let (reply, _open) = sender.send_request(get_version(), false).unwrap();
+    let mut body = reply.await.unwrap().into_body();
+    let mut text = Vec::new();
+    while let Some(byte) = body.data().await {
+        text.extend(byte.unwrap());
+        body.flow_control().release_capacity(1).unwrap();
+    }
+    assert!(serde_json::from_slice::<serde_json::Value>(&text).unwrap()["etcdserver"].is_string());
+
+    let (reply, _open) = sender.send_request(get_version(), false).unwrap();
+    let mut body = reply.await.unwrap().into_body();
+    assert_eq!(body.data().await.unwrap().unwrap(), "{");
+    let tunnel = http::Request::connect(address_of(&server)).body(()).unwrap();
+    let (reply, _open) = sender.send_request(tunnel, false).unwrap();
+    let mut refusal = reply.await.unwrap().into_body();
+    assert_eq!(refusal.data().await.unwrap().unwrap().len(), 1);
+    connection.abort();
+    assert!(connection.await.unwrap_err().is_cancelled());
+
+    for _ in 0..20 {
+        client_of(&server).await.put("colour", "blue", None).await.unwrap();
+    }
+    server.stop().await;
+}

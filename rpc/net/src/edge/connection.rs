@@ -298,7 +298,8 @@ fn answer(
     connection: &Connection<'_>,
     request: Request<Incoming>,
 ) -> impl Future<Output = Result<Response, Infallible>> + use<> {
-    let mut request = connection.unread.register(connection.input.follow(request, connection.slot.occupant()));
+    let (mut request, request_end) =
+        connection.unread.register(connection.input.follow(request, connection.slot.occupant()));
     if let Some(client) = &connection.client {
         request.extensions_mut().insert(client.clone());
     }
@@ -319,18 +320,22 @@ fn answer(
         connection.banned.notify_one();
     }
 
+    let guard = move |response: Response| match request_end {
+        Some(end) => end.guard(response),
+        None => response,
+    };
     let admitted = match connection.accounts.as_ref().map(|accounts| (accounts, accounts.calls.admit(&request))) {
-        Some((_, Err(status))) => return Either::Left(std::future::ready(Ok(router::refuse(&request, status)))),
+        Some((_, Err(status))) => return Either::Left(std::future::ready(Ok(guard(router::refuse(&request, status))))),
         Some((accounts, Ok(call))) => Some((Arc::clone(&accounts.unsent), call)),
         None => None,
     };
     let router = connection.protocol.router.clone();
     let from = Arc::clone(connection.slot.occupant());
     Either::Right(async move {
-        Ok(match admitted {
+        Ok(guard(match admitted {
             Some((unsent, call)) => unsent.answer(request, call, |request| router.answer(request, &from)).await,
             None => router.answer(request, &from).await,
-        })
+        }))
     })
 }
 

@@ -22,10 +22,12 @@
 //! | reads few bytes at a time, and hands over all requests before it waits for more | a pause comes in time, and finds every body | `a_burst_that_cannot_be_merged_keeps_its_connection` |
 //! | buffers little more of a block of headers than its bytes | those bytes are charged | `unfinished_heads_after_a_login_count_against_the_memory` (server) |
 //! | buffers little more of an unread body than its bytes | those bytes are charged | `requests_behind_unread_replies_count_against_the_memory` (server) |
+//! | fails a debug assertion if a connection closes while a reset waits behind unsent data | `early_replies.rs` holds the reply's end back | `a_client_that_leaves_during_an_early_reply_stops_no_server` in `tests/manual/library/` |
 //! | is started only after the preface, so no SETTINGS frame leaves earlier | a ban closes the connection in time | `a_banned_client_gets_no_settings` |
 
 mod authority;
 mod ban;
+mod early_replies;
 mod frame_head;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz_tests;

@@ -349,7 +349,7 @@ fn padding_reaches_the_library_once_too_many_windows_are_owed() {
 fn a_body_that_is_dropped_before_its_end_pauses_the_input_for_one_cycle() {
     let unread = UnreadBodies::new(&limits());
     let request = Request::builder().version(Version::HTTP_2).body(Body::from("unread")).expect("a request");
-    let request = unread.register(request);
+    let (request, _) = unread.register(request);
     assert!(!unread.pause_if_due());
 
     drop(request);

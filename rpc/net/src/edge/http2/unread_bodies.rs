@@ -16,12 +16,13 @@ use std::task::{Context, Poll, Waker};
 use axum::BoxError;
 use axum::body::Body;
 use bytes::Bytes;
-use http::{Request, Version};
+use http::{Method, Request, Version};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use parking_lot::Mutex;
 use rpc_wire::status;
 use tracing::warn;
 
+use super::early_replies::RequestEnd;
 use super::small_frames::SMALL_BYTES;
 use crate::edge::Limits;
 use crate::meters::RareLine;
@@ -72,14 +73,21 @@ impl UnreadBodies {
         }
     }
 
-    /// Makes the body of `request` one that can be drained.
-    pub(in crate::edge) fn register(&self, request: Request<Body>) -> Request<Body> {
-        if request.version() != Version::HTTP_2 || request.body().is_end_stream() {
-            return request;
+    /// Makes the body of `request` one that can be drained. Returns a `RequestEnd` if it is an HTTP/2 request that may
+    /// still be open.
+    pub(in crate::edge) fn register(&self, request: Request<Body>) -> (Request<Body>, Option<RequestEnd>) {
+        if request.version() != Version::HTTP_2 {
+            return (request, None);
+        }
+        if request.body().is_end_stream() {
+            // hyper keeps the body of a CONNECT for the tunnel, so its end is never seen.
+            let end = (request.method() == Method::CONNECT).then(RequestEnd::default);
+            return (request, end);
         }
 
-        request.map(|source| {
-            let body = Arc::new(Mutex::new(BufferedBody::new(source, Arc::clone(&self.counts))));
+        let end = RequestEnd::default();
+        let request = request.map(|source| {
+            let body = Arc::new(Mutex::new(BufferedBody::new(source, end.clone(), Arc::clone(&self.counts))));
 
             let mut bodies = self.bodies.lock();
             if bodies.len() == bodies.capacity() {
@@ -91,7 +99,8 @@ impl UnreadBodies {
             bodies.push(Arc::downgrade(&body));
 
             Body::new(SharedBody(body))
-        })
+        });
+        (request, Some(end))
     }
 
     /// Records that the library got so many small frames.
@@ -154,13 +163,14 @@ struct BufferedBody {
     has_overflowed: bool,
     /// The reader that waits for `source`.
     reader: Option<Waker>,
+    end: RequestEnd,
     counts: Arc<UnreadCounts>,
 }
 
 impl BufferedBody {
-    fn new(source: Body, counts: Arc<UnreadCounts>) -> BufferedBody {
+    fn new(source: Body, end: RequestEnd, counts: Arc<UnreadCounts>) -> BufferedBody {
         let backlog = VecDeque::new();
-        BufferedBody { source, backlog, backlog_bytes: 0, last: None, has_overflowed: false, reader: None, counts }
+        BufferedBody { source, backlog, backlog_bytes: 0, last: None, has_overflowed: false, reader: None, end, counts }
     }
 
     fn poll_next(&mut self, task: &mut Context<'_>) -> Poll<NextFrame> {
@@ -251,7 +261,9 @@ impl BufferedBody {
 
 impl Drop for BufferedBody {
     fn drop(&mut self) {
-        if !self.source.is_end_stream() {
+        if self.source.is_end_stream() {
+            self.end.set_reached();
+        } else {
             self.counts.is_reset_due.store(true, Ordering::Relaxed);
         }
         self.release(self.backlog_bytes);
