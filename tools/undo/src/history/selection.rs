@@ -267,16 +267,14 @@ impl KeySelection {
     /// Describes those of `gaps` that affect the selection and whose keys lack history until after the revision `from`.
     /// Adjacent gaps with the same revision and reason share one line.
     pub fn gap_notes(&self, gaps: &[pb::Gap], from: i64) -> Vec<String> {
+        const ALL_KEYS: &str = "all keys";
+
         let gaps: Vec<_> = gaps.iter().filter(|gap| gap.begins > from && self.may_be_in(gap)).collect();
         let note = |same: &[&pb::Gap]| {
             let keys: Vec<String> = same
                 .iter()
                 .map(|gap| {
-                    if gap.key[..] == [0] && !gap.is_single_key {
-                        "all keys".to_owned()
-                    } else {
-                        escaped_line(&gap.key)
-                    }
+                    if gap.key[..] == [0] && !gap.is_single_key { ALL_KEYS.to_owned() } else { escaped_line(&gap.key) }
                 })
                 .collect();
             let pb::Gap { begins, begins_ms, is_busy, is_of_other_keys, .. } = **same.first()?;
@@ -286,6 +284,10 @@ impl KeySelection {
                 (false, true) => "without --history-retention, only Kubernetes' objects have history",
                 (false, false) => "skipped or forgotten",
             };
+            // Behind that reason, "all keys" would read as if all keys had history.
+            if is_of_other_keys && keys == [ALL_KEYS] {
+                return Some(format!("{reason} before {begins}"));
+            }
             Some(format!("{reason} before {begins}: {}", keys.join(", ")))
         };
         let kind = |gap: &pb::Gap| (gap.begins, gap.is_busy, gap.is_of_other_keys);
@@ -319,6 +321,16 @@ impl HistoryExtent for pb::ResolveResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_note_on_other_keys_does_not_name_all_keys() {
+        let all = KeySelection::prefix(KubeRegistry::new(KubeRegistry::STANDARD), "");
+        let gap = pb::Gap { key: "\0".into(), begins: 9, is_of_other_keys: true, ..pb::Gap::default() };
+        assert_eq!(
+            all.gap_notes(&[gap], 1),
+            ["without --history-retention, only Kubernetes' objects have history before revision 9"]
+        );
+    }
 
     #[test]
     fn a_busy_prefix_in_another_namespace_is_no_gap_of_this_one() {

@@ -131,7 +131,7 @@ impl UndoPlan {
         if count > 0 {
             let values = if count == 1 { "1 value".to_owned() } else { format!("{count} values") };
             self.notes
-                .push(format!("{values} cannot be read, so owners, generation and deletionTimestamp are not checked"));
+                .push(format!("{values} cannot be read (encrypted, or in an unknown encoding), so owners, generation and deletionTimestamp are not checked"));
         }
     }
 
