@@ -271,9 +271,10 @@ async fn a_client_that_leaves_during_an_early_reply_stops_no_server() {
     let (reply, _open) = sender.send_request(get_version(), false).unwrap();
     let mut body = reply.await.unwrap().into_body();
     let mut text = Vec::new();
-    while let Some(byte) = body.data().await {
-        text.extend(byte.unwrap());
-        body.flow_control().release_capacity(1).unwrap();
+    while let Some(chunk) = body.data().await {
+        let chunk = chunk.unwrap();
+        body.flow_control().release_capacity(chunk.len()).unwrap();
+        text.extend(chunk);
     }
     assert!(serde_json::from_slice::<serde_json::Value>(&text).unwrap()["etcdserver"].is_string());
 
