@@ -138,3 +138,42 @@ async fn a_locked_directory_is_named_and_a_cancelled_start_does_not_lock_it() {
     assert!(matches!(refusal, sternpost::embed::StartError::DataDir(_)), "{refusal}");
     server.shutdown().await.unwrap();
 }
+
+/// The workspace leaves h2's debug assertions on, as the profile of an embedding program does.
+#[tokio::test]
+async fn a_client_that_leaves_during_an_early_reply_stops_no_server() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = on_a_free_port(dir.path()).start().await.unwrap();
+    let address = server.endpoint().replace("http://", "");
+    let socket = tokio::net::TcpStream::connect(&address).await.unwrap();
+    let (mut sender, connection) =
+        h2::client::Builder::new().initial_window_size(1).handshake::<_, &[u8]>(socket).await.unwrap();
+    let connection = tokio::spawn(connection);
+    let get_version = || http::Request::get(format!("{}/version", server.endpoint())).body(()).unwrap();
+
+    // The requests stay open. A client that reads on gets the whole reply.
+    let (reply, _open) = sender.send_request(get_version(), false).unwrap();
+    let mut body = reply.await.unwrap().into_body();
+    let mut text = Vec::new();
+    while let Some(chunk) = body.data().await {
+        let chunk = chunk.unwrap();
+        body.flow_control().release_capacity(chunk.len()).unwrap();
+        text.extend(chunk);
+    }
+    assert!(serde_json::from_slice::<serde_json::Value>(&text).unwrap()["etcdserver"].is_string());
+
+    let (reply, _open) = sender.send_request(get_version(), false).unwrap();
+    let mut body = reply.await.unwrap().into_body();
+    assert_eq!(body.data().await.unwrap().unwrap(), "{");
+    let tunnel = http::Request::connect(&address).body(()).unwrap();
+    let (reply, _open) = sender.send_request(tunnel, false).unwrap();
+    let mut refusal = reply.await.unwrap().into_body();
+    assert_eq!(refusal.data().await.unwrap().unwrap().len(), 1);
+    connection.abort();
+    assert!(connection.await.unwrap_err().is_cancelled());
+
+    let mut client = Client::connect([server.endpoint()], None).await.unwrap();
+    client.put("colour", "blue", None).await.unwrap();
+    drop(client);
+    server.shutdown().await.unwrap();
+}
