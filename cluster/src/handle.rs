@@ -1,8 +1,8 @@
 //! The thread that runs a member's Raft, and the handle through which other threads reach it.
 //!
 //! Waking the thread takes longer than raft's work on a message. So while the thread is idle, the caller itself handles
-//! any input that needs no disk: a read, a heartbeat, new frames, a confirmation. Likewise, the log's writer thread
-//! reports a finished write to the node directly.
+//! any input that needs no disk: a read, a heartbeat, new entries, an append response. Likewise, the log's writer
+//! thread locks the `RaftNode` itself to report a finished write.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -50,10 +50,10 @@ struct NodeCell {
     queued: AtomicUsize,
     /// Inputs that found the queue full and must not be lost. The thread takes them with its next batch.
     overflow: Mutex<Vec<NodeInput>>,
-    /// The proposals that the Raft thread has yet to handle, in order. The keyspace's committer clears this list before
-    /// it repeats a proposal, because the clients of these proposals may have given up while the disk hung.
+    /// The proposals that the Raft thread has yet to handle, in order. They wait outside the input queue so that
+    /// `withdraw_proposals` can drop them: while the disk hangs, their clients may give up.
     proposals: Mutex<Vec<NodeInput>>,
-    /// The ticker by which the Raft thread times its own ticks. It exists only while the future of `keep_time` does.
+    /// The timer that tells the Raft thread when to tick. It is weak because the future of `keep_time` owns it.
     ticker: Mutex<Weak<Mutex<Ticker>>>,
 }
 
@@ -208,7 +208,8 @@ impl ClusterHandle {
         }
     }
 
-    /// Sets [`Colleagues::lease_grace`]: the time that a new term adds to every lease.
+    /// Sets [`Colleagues::lease_grace`]: the time by which a new leader extends every lease, because the previous
+    /// leader may still be renewing it.
     pub fn set_lease_grace(&self, grace: Duration) {
         *self.shared.lease_grace.lock() = grace;
     }
@@ -229,15 +230,14 @@ impl ClusterHandle {
         &self.shared.reluctant
     }
 
-    /// Records the `members` that do not answer this member. As a follower, this member tells the leader whether the
-    /// other voters could form a quorum without the leader and without `members`. A leader whose writes are blocked
-    /// resigns only if some follower reports such a quorum.
+    /// Records the `members` that this member cannot reach. A follower tells its leader whether the voters that it can
+    /// reach form a quorum without the leader. A leader whose writes are blocked resigns only if some follower says so.
     pub fn set_absent(&self, members: BTreeSet<MemberId>) {
         *self.shared.absent.lock() = members;
     }
 
-    /// Proposes `change` for the member `id`, and returns the table once it is committed. Fails with `NotNow` if this
-    /// member is not the leader.
+    /// Proposes `change` for the member `id`, and returns the new table of members once it is committed. Fails with
+    /// `NotNow` if this member is not the leader.
     pub async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, ChangeRefusal> {
         self.ask_for(AskedChange { id, change, successor: None }).await
     }
@@ -273,9 +273,9 @@ impl ClusterHandle {
         self.shared.store.is_out_of_space()
     }
 
-    /// Asks the Raft thread to drop the old entries that the log keeps only for other members, including pinned ones.
-    /// Call this when the volume has no space for the database file. Members that lag then need a snapshot. If the log
-    /// itself runs out of space, it drops those entries without this call.
+    /// Asks the Raft thread to drop the old entries that the log keeps only for other members, even for one that is
+    /// fetching a snapshot. Call this when the volume has no space for the database file. Members that lag then need a
+    /// snapshot. If the log itself runs out of space, it drops those entries without this call.
     pub fn shed_log(&self) {
         self.submit_without_waiting(NodeInput::ShedLog);
     }
@@ -312,8 +312,8 @@ impl ClusterHandle {
             return Some(input);
         }
 
-        // Handle the ticks that have already passed before `input`. After a message, they would advance the election
-        // timer as if the sender had been silent since that message.
+        // First handle the ticks that have elapsed while the Raft thread slept. If they came after a leader's message,
+        // they would advance the election timer as if the leader had been silent since then.
         let ticks = self.cell.ticker.lock().upgrade().map_or(0, |ticker| ticker.lock().take_early());
         work_on(&mut running, (0..ticks).map(|_| NodeInput::Tick).chain([input]));
         None
@@ -325,7 +325,7 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Error> 
     spawned.map(drop).map_err(|error| Error::io(format!("start the {name} thread"), &error))
 }
 
-/// The writer thread: fsyncs the log while Raft goes on. It keeps the node alive only while it reports a result.
+/// The writer thread: fsyncs the log while Raft goes on. `cell` is weak, because dropping the node ends this thread.
 fn write_log(store: &RaftStore, orders: &Receiver<()>, cell: &Weak<NodeCell>) {
     while orders.recv().is_ok() {
         store.write_ordered();
@@ -335,7 +335,7 @@ fn write_log(store: &RaftStore, orders: &Receiver<()>, cell: &Weak<NodeCell>) {
     }
 }
 
-/// The reader thread: reads old entries for the node. It keeps the node alive only while it reports a result.
+/// The reader thread: reads old entries from the disk. `cell` is weak, because dropping the node ends this thread.
 fn read_old_entries(mut reader: OldEntryReader, orders: &Receiver<u64>, cell: &Weak<NodeCell>) {
     while let Ok(mut first) = orders.recv() {
         loop {

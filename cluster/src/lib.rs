@@ -7,20 +7,19 @@
 //!
 //! # A write
 //!
-//! Raft's log replaces a single node's WAL, so a value is logged once. A position of the log is an index of Raft, and
-//! each entry is one frame. The committer of `storage` has one side for each kind of log: `engine/commit/local_log.rs`
-//! and `engine/commit/shared_log.rs`.
+//! Raft's log replaces a single node's WAL, so a value is logged once. A WAL position is a Raft index, and each entry
+//! holds one *frame*: a batch of commands. The *committer* is the thread of `storage` that builds and applies frames.
+//! It runs `engine/commit/local_wal.rs` on a single node, and `engine/commit/shared_log.rs` on a member.
 //!
 //! - Each member proposes its own frames, and its committer applies the frames of all members in Raft's order.
 //! - `apply` skips a frame that arrives twice or out of order. It evaluates a frame's conditions again if another frame
-//!   came in between.
-//! - If a commit takes 3 ms or more, a member has up to eight frames in flight (`engine/commit/planner/window.rs` in
-//!   `storage`). Range deletions, compactions, expiries and large frames wait for the earlier frames. While a member is
-//!   down, every write waits for them.
-//! - A thread of its own fsyncs new frames while Raft goes on (`node/syncs.rs`, `store/queue.rs`). For a term, a vote,
-//!   a replaced entry or a table of members, Raft waits for the fsync.
-//! - A member's value files are segments of Raft's log. [`storage::MemberDirectory`] pins them before Raft can trim
-//!   them.
+//!   was applied after the proposer had evaluated them.
+//! - If a commit takes 3 ms or more, a member has up to eight frames in flight (`engine/commit/planner/in_flight.rs` in
+//!   `storage`). Range deletions, compactions, expiries and large frames wait until the earlier frames are applied.
+//! - A separate thread fsyncs new frames while Raft goes on (`node/syncs.rs`, `store/queue.rs`). For a term, a vote, a
+//!   replaced entry or a table of members, Raft waits for the fsync.
+//! - The database file can point to values inside segments of Raft's log, the *value files*.
+//!   [`storage::MemberDirectory`] protects those segments from deletion before Raft can trim the log.
 //! - All members must apply a record alike. To change how `apply` treats an existing kind of record, raise
 //!   [`LOG_VERSION`].
 //!
@@ -39,7 +38,7 @@
 //! - `start/`: chooses each step of a start, without I/O.
 //! - `guards/`: the checks that keep an automatic remedy from doing harm.
 //!
-//! The first page of `rpc-members` lists the faults of one member, each with its remedy.
+//! The crate documentation of `rpc-members` lists the faults of one member, each with its remedy.
 
 mod encoding;
 pub mod guards;

@@ -1,4 +1,4 @@
-//! Classifies the defects of a member's directory, and records or copies files so that no last copy is destroyed.
+//! Classifies the defects of a member's data directory, and saves files that may hold the only copy of a write.
 //!
 //! A defect has one of two remedies. With an intact log, the member fetches a snapshot and keeps its id. Without one,
 //! it needs a new id.
@@ -16,8 +16,8 @@ use crate::node::Departure;
 use crate::records::LogPoint;
 use crate::store::RaftStore;
 
-/// Why a member restarts. Only a lost log and a state that differs from the quorum's are recorded on the disk. Every
-/// other defect is found again at the next start, if it still exists.
+/// A fault that a member restarts to repair. Only a lost log and a state that differs from the quorum's are recorded on
+/// the disk. Every other defect is found again at the next start, if it still exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Defect {
     /// The leader has trimmed the log entries that the member needs, or the member's state differs from the quorum's.
@@ -77,9 +77,9 @@ pub fn store_departure(
     if has_lost_log || departure.is_divergence() { StartBan::impose(fs, dir, &departure.to_string()) } else { Ok(()) }
 }
 
-/// Opens the WAL of a locked member directory, even if its database file is corrupt. The second result is the
-/// corruption that this call has found in that file, if any. If `defect` is `CorruptFile`, the file is not checked.
-/// Errors: `Corrupt` if the log is corrupt; `Io`.
+/// Opens the WAL of a locked member directory, even if its database file is corrupt. Returns the WAL, and the
+/// corruption that this call has found in the database file, if any. That file is not checked if the known `defect` is
+/// already `CorruptFile`. Errors: `Corrupt` if the log is corrupt; `Io`.
 pub fn open_log(directory: &mut MemberDirectory, defect: Option<Defect>) -> Result<(LocalWal, Option<Error>), Error> {
     if defect == Some(Defect::CorruptFile) && directory.is_member() {
         directory.overlook_database_file();

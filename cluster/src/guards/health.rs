@@ -1,9 +1,9 @@
-//! Decides stalls, NOSPACE and leadership transfers from one table of the members' health.
+//! Decides from the members' health when a member stops serving, raises NOSPACE or transfers the leadership.
 //!
-//! Raft alone notices none of these faults: a member whose committer hangs still answers heartbeats, and can lead.
+//! Raft does not notice a member that has stopped applying entries: it still answers heartbeats, and can lead.
 //!
 //! A member leaves service only if another member would serve its clients better: a quorum is ahead of it, or its own
-//! WAL cannot be written. The age of a disk call decides nothing, because shared storage pauses under all members at
+//! WAL cannot be written. A slow disk call alone is no reason, because shared storage can pause for all members at
 //! once.
 
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ pub enum Stall {
     #[error("the volume of this member is full; free space on it or enlarge it")]
     VolumeFull,
     /// The member does not apply what the others have committed, or has lost its data directory. Both causes share this
-    /// variant, because members of older releases could not decode a third one.
+    /// variant, because members of older releases could not decode a new variant.
     #[error("this member does not keep up with the others; check its disk, CPU and link")]
     NoProgress,
 }
@@ -122,8 +122,8 @@ pub struct HealthTable<'a> {
 pub enum HealthAction {
     /// Take this member out of service for the given reason, or with `None` put it back into service.
     SetStall(Option<Stall>),
-    /// With true, raise NOSPACE while this member's volume is nearly full, because the other voters with free space are
-    /// no quorum. With false, stop that. The alarm stops the puts of all members.
+    /// Set whether the quorum needs this member's volume, which is nearly full. True means that the other voters with
+    /// free space are no quorum. The member then raises NOSPACE, which stops the puts of all members.
     SetVolumeNeeded(bool),
     /// Drop the part of the log that is kept only for lagging members.
     ShedLog,
@@ -155,8 +155,8 @@ pub struct HealthRules {
     /// The Raft index that a successor must have applied before this reluctant leader transfers the leadership to it.
     /// After the deadline beside it, `give_way` picks a newer index.
     give_way_at: Option<(Position, Duration)>,
-    /// The earliest time at which an action is repeated while its cause lasts. `next_transfer` is the same limit for
-    /// leadership transfers.
+    /// The earliest time at which `tick` may again shed the log, step down, clear alarms or transfer the leadership.
+    /// `next_transfer` is a further limit for the transfers of a leader that is not stalled.
     next_repeat: Duration,
     next_transfer: Duration,
 }
@@ -257,15 +257,15 @@ impl HealthRules {
 }
 
 impl HealthTable<'_> {
-    /// Builds the field `alarms` from a keyspace. With `are_sticky`, only an operator may clear any of the alarms.
+    /// Builds `HealthTable::alarms` from a keyspace. If `are_sticky` is true, only an operator may clear an alarm.
     pub fn alarms_of(keyspace: &Keyspace, are_sticky: bool) -> BTreeMap<MemberId, bool> {
         let alarms = keyspace.status().alarms.into_iter().filter(|alarm| alarm.kind == AlarmKind::NoSpace);
         alarms.map(|alarm| (alarm.member, are_sticky || keyspace.replica().is_alarm_asked_for(alarm))).collect()
     }
 
-    /// True if every other voter serves clients, and this member knows a leader. The caller checks this before it
-    /// deletes the files that a rejoin has replaced. A member with a full volume need not know a leader, because those
-    /// files may be what fills the volume.
+    /// True if every other voter serves clients, and this member knows a leader or has a full volume. Only then may the
+    /// caller delete the old files that this member has kept since it rejoined. A full member need not know a leader,
+    /// because those files may be what fills its volume.
     pub fn do_others_serve(&self) -> bool {
         let serves = |id| id == self.id || self.health_of(id).is_some_and(|health| health.serves());
         (self.own.has_leader || self.own.free_space == FreeSpace::None) && self.members.voters().all(serves)

@@ -1,4 +1,4 @@
-//! Checks the identity of a caller and of the member that it expects, and decides which refusals count.
+//! Checks that both ends of a peer call are the expected members, and decides which refusals stop the caller.
 //!
 //! Ids alone prove nothing. A second installation with the same flags has the same cluster id and member ids, and an
 //! address may pass to any server. The token, the member name and the random id of the directory tell them apart.
@@ -7,8 +7,9 @@
 //! do not compare tokens. A member that accepts no connections must have the token of the member that it calls, unless
 //! one of the two has the default token.
 //!
-//! A refusal stops a member only if it comes from the member that was called, on that member's published directory.
-//! `BothRemoved` lacks that proof, so it counts only from a quorum, or from the only other voter.
+//! A refusal stops a member only if it comes from the member that was called, running on the data directory that it has
+//! *published*: recorded in the table of members, the cluster's replicated membership list. `BothRemoved` comes from
+//! some other member, so it stops the caller only if a quorum, or the only other voter, sends it.
 //!
 //! If the only voter of a cluster is called by a member with a later table of members, the voter must be running on a
 //! copy of its disk from before the cluster grew. Two kinds of caller do not prove that: one with another token, and
@@ -28,8 +29,8 @@ use crate::table::MemberTable;
 const DEFAULT_TOKEN: &str = "etcd-cluster";
 const DEFAULT_NAME: &str = "default";
 
-/// Identifies the sender of a request. The ids are 0 while a new member does not know them. The packet's encoding is
-/// fixed, so the fields that serde skips travel in headers.
+/// Identifies the sender of a request. The ids are 0 while a new member does not know them. The serialized form of this
+/// struct cannot change, so the `#[serde(skip)]` fields travel in request headers.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct PeerGreeting {
     /// The id of the sender's cluster.
@@ -69,7 +70,7 @@ pub struct Claim {
     pub expected: Option<ExpectedMember>,
 }
 
-/// The published name and directory of the member that a caller expects.
+/// The name and directory id that the caller's table of members lists for the member that it calls.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExpectedMember {
     /// The expected member's `--name`.
@@ -99,9 +100,9 @@ pub enum PeerRefusal {
     /// The sender's member id is known with another data directory, so the sender may have lost its Raft log and votes.
     #[error("this member has run on another data directory before")]
     OtherDirectory,
-    /// The sender was removed, and so was the member that it calls; another member answers at that address. The sender
-    /// cannot verify this refusal by a directory id, and a server of an earlier installation would give it too. Only a
-    /// sender whose greeting has a `claim` gets this refusal.
+    /// Both the sender and the member that it calls were removed, and the receiver now has that member's address. A
+    /// server of an earlier installation could answer the same, and the sender has no directory id to tell them apart.
+    /// Only a sender whose greeting has a `claim` gets this refusal.
     #[error("it says that this member was removed, and it is not the member that was there")]
     BothRemoved,
     /// Another process answers at the sender's peer URLs, so the sender may be a copy of that member. `Duplicate` and
@@ -127,8 +128,8 @@ pub struct ServerIdentity {
 /// applies to a server that has none of that cluster's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kinship {
-    /// Token and name match, so this server is the member that the caller expects. If this server has just created a
-    /// store, it gives that store up in favour of the cluster.
+    /// Token and name match, so this server is the member that the caller expects. If this server runs alone on a new
+    /// store, it stops serving, because its clients expect the cluster's data.
     Own,
     /// Token and name neither prove nor rule out that this server is the expected member. The call prevents a
     /// bootstrap, but does not stop a running server.
@@ -151,7 +152,7 @@ pub enum Reception {
 
 impl PeerGreeting {
     /// Builds the greeting for a call to the member `to`. It adds `token` and, from `table`, the edition, this member's
-    /// peer URLs, and the name and directory id that `to` has published.
+    /// peer URLs, and the name and directory id of `to`.
     #[must_use]
     pub fn addressed(&self, to: MemberId, table: &MemberTable, token: &str) -> PeerGreeting {
         let expected =
@@ -232,8 +233,9 @@ impl PeerGreeting {
     /// Returns the reason for which this running member must stop, given each member's answer to its last probe in
     /// `reception`. Returns `None` if no refusal stops it, or if a quorum accepts it.
     ///
-    /// Acceptance by a quorum overrides the refusals only if `has_had_leader` is true. After a `--force-new-cluster` on
-    /// another member, the old members accept each other when they restart, and must not elect a second leader.
+    /// Acceptance by a quorum overrides the refusals only if `has_had_leader` is true. Suppose that one member has run
+    /// `--force-new-cluster` while the others were down. When those restart, they accept each other, but must obey its
+    /// `Removed` before they elect a second leader.
     pub fn expulsion(
         &self,
         table: &MemberTable,
@@ -258,9 +260,9 @@ impl PeerGreeting {
     }
 
     /// Returns the members whose refusals this member ignores; `before` is the previous result. A member enters the set
-    /// if it answers `Removed` while this member has a leader and a quorum accepts it. A member leaves the set once it
-    /// accepts this one. Without the set, one member that got `--force-new-cluster` by mistake would stop the others at
-    /// their next restart.
+    /// if it answers `Removed` although this member has a leader and is accepted by a quorum. It leaves the set once it
+    /// accepts this member. The set is stored, so that a member started with `--force-new-cluster` by mistake cannot
+    /// stop the others when they restart and have no leader yet.
     pub fn overruled(
         &self,
         before: &BTreeSet<MemberId>,
@@ -336,7 +338,7 @@ impl ServerIdentity {
     }
 
     /// Checks that this server may replace the member `old`: it must have the cluster's `token`, and the name that
-    /// `old` has published in `table`, if any.
+    /// `table` lists for `old`, if any.
     pub fn check_succeeds(&self, old: MemberId, table: &MemberTable, token: &str) -> Result<(), Mismatch> {
         match table.published(old) {
             _ if self.token != token => Err(Mismatch::Token),

@@ -1,9 +1,9 @@
-//! Replaces a member's files by a snapshot. If the snapshot lacks their writes, they are copied to `diverged/` first.
+//! Installs a snapshot on a member. If it lacks writes of the member, the old files are first copied to `diverged/`.
 //!
 //! If a snapshot has a later term than the member's last committed entry, but no higher index, the member's log has
-//! diverged. The sender also lists where each term ends in its log, which reveals more divergences. But a list that
-//! release 0.5.0 stored may have gaps. So the list only causes the copy to `diverged/`, and never bans a member from
-//! voting.
+//! diverged. The snapshot's sender also lists the last index of each term in its log, which reveals more divergences.
+//! But a list that release 0.5.0 stored may have gaps, and so show a false divergence. Therefore the list only causes
+//! the copy to `diverged/`, and never bans a member from voting.
 
 use std::path::Path;
 
@@ -35,11 +35,11 @@ pub struct SnapshotReceiver<'a> {
 
 impl SnapshotReceiver<'_> {
     /// Checks the snapshot at `point` before it is installed. Returns true if `install` may follow. Returns false, and
-    /// changes nothing, if the snapshot does not list this member, or is too old for this member's log.
+    /// changes nothing, if the snapshot does not list this member, or is too old (`RaftStore::gains_from`).
     ///
-    /// If `terms`, the sender's list of terms, shows that an acceptable snapshot lacks writes of this member, the
-    /// member's files are first copied to `diverged/`. Errors: the member's log has diverged, which a `StartBan`
-    /// records for later starts; file errors.
+    /// `terms` has the last index of each term in the sender's log. If it shows that an acceptable snapshot lacks
+    /// writes of this member, the member's files are first copied to `diverged/`. Errors: `Diverged`, which is also
+    /// stored as a `StartBan` so that the member never votes again; file errors.
     pub fn accepts(self, point: &LogPoint, terms: &TermEnds) -> Result<bool, Departure> {
         let SnapshotReceiver { id, directory, store, fs, dir } = self;
         if !directory.is_member() {
@@ -57,7 +57,8 @@ impl SnapshotReceiver<'_> {
             return Ok(false);
         }
 
-        // Without a database file, the stored commit index may be stale, so every entry counts as committed.
+        // The stored commit index may be stale. Without a database file to show what was applied, assume that every
+        // entry was committed.
         let last = store.last_committed(flushed.unwrap_or(Position(u64::MAX)));
         if terms.exclude(&last) {
             error!("the snapshot lacks writes of this member, so its files are copied to diverged/, which needs space");

@@ -1,8 +1,8 @@
-//! The checks before each automatic step that admits, stops, replaces or overwrites a member.
+//! The safety checks that run before the cluster automatically admits, stops, replaces or overwrites a member.
 //!
-//! The server and the simulation both decide here. Only [`defect`] and [`last_copy`] touch files.
+//! The server and the simulation both use these checks. Only [`defect`] and [`last_copy`] touch files.
 //!
-//! A remedy must pass three checks:
+//! An automatic repair must pass three checks:
 //!
 //! - [`identity`]: the other side is the member that was meant, and not a stranger at its address.
 //! - [`defect`] and [`last_copy`]: files that may be the last copy of a write are kept.

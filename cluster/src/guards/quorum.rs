@@ -1,4 +1,4 @@
-//! Decides when a member may leave service to resync without costing the quorum.
+//! Decides when a member may stop serving to *resync* (replace its data by a snapshot), so that a quorum remains.
 
 use std::time::Duration;
 

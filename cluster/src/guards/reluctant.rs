@@ -3,8 +3,8 @@
 //! Such a member cannot refuse to lead. If `a` and the reluctant `c` commit a write while `b` lags, and `a` dies, only
 //! `c` can win. So it campaigns late, is a leader's last choice for a transfer, and hands the leadership on if it wins.
 //!
-//! - It asks for no votes for two election timeouts after it has noticed the loss of the leader, or has started. The wait
-//!   ends early if it must refuse a candidate with a worse log.
+//! - It asks for no votes for two election timeouts after it has noticed the loss of the leader, or has started. The
+//!   wait ends early if it must refuse a candidate with a worse log.
 //! - A leader that steps down chooses it only if no other voter keeps up.
 //! - If it does win, it transfers the leadership to a voter that serves, has caught up and is not reluctant.
 

@@ -1,8 +1,8 @@
 //! Chooses which members to ask for a lease renewal.
 //!
-//! Only the leader renews leases. A member learns of a new leader only after its vote is on the disk, and a renewal
-//! must not wait for that. So the member first asks the member that performed the last renewal. If that one refuses or
-//! is slow, it asks all voters repeatedly.
+//! Only the leader renews leases. A member's view shows a new leader only after the member has fsynced the new term,
+//! and a renewal must not wait for a disk. So the member first asks the member that performed the last renewal. If that
+//! one refuses or is slow, it asks all voters repeatedly.
 //!
 //! Without a quorum, thousands of renewals wait at once. So the pause before a member is asked again doubles with each
 //! of its refusals, from one heartbeat up to half an election timeout. A new leader is asked without a pause.
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use storage::MemberId;
 
-/// For this many heartbeat intervals, a search asks only the member `first`, unless that member refuses sooner.
+/// For this many heartbeat intervals, only one member is asked to renew a lease, unless that member refuses sooner.
 const HEAD_START: u32 = 2;
 
 /// Schedules whom to ask for one lease renewal, until the leader is found. Times count from the start of the search.
@@ -27,7 +27,7 @@ pub struct RenewerSearch {
 }
 
 impl RenewerSearch {
-    /// Starts a search that asks `first` at once. `first` need not be among the voters, because the table may be old.
+    /// Starts a search that asks `first` at once. `first` need not be in `voters`, which may be out of date.
     pub fn new(
         first: MemberId,
         voters: impl Iterator<Item = MemberId>,

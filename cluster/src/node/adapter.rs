@@ -9,13 +9,13 @@
 //! | resends entries after each answer to a heartbeat | `step_without_resending`, then `ask_for_arrival` | raft still counts the answer for reads and quorum; the empty append is one that raft could send | `entries_on_a_slow_link_are_sent_once_and_lost_ones_again` |
 //! | resumes a paused probe only at the answer to a heartbeat | `resume_lost_probe` | a repeated append changes no log | the same |
 //! | expects a call when entries that were not in memory have been read | `send_append` | raft builds the append itself | `a_full_log_frees_space_as_soon_as_its_entries_are_flushed` |
-//! | answers an append below its commit by confirming the commit, unseen | `step_confirming_at_most` | the member confirms less than it has | `a_member_with_a_diverged_log_confirms_nothing_and_ends` |
+//! | answers an append below its commit index by acknowledging that index, without comparing the logs | `step_confirming_at_most` | the member acknowledges less than it has | `a_member_with_a_diverged_log_confirms_nothing_and_ends` |
 //! | gives a context only to the heartbeats of a read | `ping_with` | raft ignores an answer whose context names no read | `a_change_needs_answers_from_after_it_was_asked_for` |
-//! | confirms each read with a round of heartbeats | `answer_read` | the asker and the leader are a quorum; see `short_reads.rs` | `each_wrong_rule_for_short_reads_is_caught` |
+//! | confirms each read with a round of heartbeats | `answer_read` | the requesting follower and the leader are a quorum; see `short_reads.rs` | `each_wrong_rule_for_short_reads_is_caught` |
 //! | ignores a pre-vote while it has a leader | `step_or_refuse` | a refusal elects nobody | `a_rolled_back_member_gives_way_to_a_complete_copy_that_answers_late` |
 //! | campaigns as soon as a quorum grants its pre-vote | `become_follower` | term and vote stay, as after a lost pre-vote | the same |
 //! | keeps a leader as long as a quorum answers its heartbeats | `become_follower` | raft does the same to a leader without quorum | `a_leader_whose_entries_reach_no_quorum_is_replaced_and_can_lead_again_once_mended` |
-//! | sends every request for a vote, and repeats confirmations | `retain_messages` | Raft allows the loss of any message | `a_reluctant_member_lets_another_win_without_delay`, `a_member_that_is_a_term_ahead_tells_the_leader_again_if_its_answer_was_lost` |
+//! | sends every request for a vote, and repeats successful append responses | `retain_messages` | Raft allows the loss of any message | `a_reluctant_member_lets_another_win_without_delay`, `a_member_that_is_a_term_ahead_tells_the_leader_again_if_its_answer_was_lost` |
 //!
 //! Two more changes need no access to raft's state. `notes.rs` fills message fields that raft does not read, and
 //! `out_of_space.rs` sends a `MsgTimeoutNow` of its own.
@@ -170,8 +170,8 @@ impl RaftAdapter {
         self.0.raft.msgs.push(question);
     }
 
-    /// Unpauses the probing of a follower if `confirmation` acknowledges exactly the entry before the last probe. The
-    /// probe itself may have been lost then, and raft may send it again.
+    /// In the state `Probe`, raft sends a follower one append and then pauses. This ends the pause if `confirmation`
+    /// acknowledges just the entry before that append. The append may have been lost then, so raft may resend it.
     pub(super) fn resume_lost_probe(&mut self, confirmation: &Message) {
         if let Some(progress) = self.0.raft.mut_prs().get_mut(confirmation.from)
             && progress.state == ProgressState::Probe

@@ -13,8 +13,8 @@ use super::RaftNode;
 
 /// Writes count as blocked after this many election timeouts without progress.
 pub(super) const BLOCKED_ELECTIONS: usize = 5;
-/// The most proposals that a member tracks. The committer has up to eight frames in flight, and one *fence*: an empty
-/// frame that cancels them.
+/// The most proposals that a member tracks. It has up to eight *frames* (batches of commands) in flight, and one empty
+/// frame that cancels them if a client has given up.
 const PROPOSED_MAX: usize = 9;
 
 /// Why the writes of a member that knows a leader do not commit.
@@ -37,15 +37,15 @@ pub(super) struct WriteWaits {
     commit_ticks: usize,
     /// The last frames that this member has proposed, newest first.
     proposed: VecDeque<OwnFrame>,
-    /// The tick of the first proposal since a frame last came back from the leader.
+    /// The tick of this follower's first proposal since the leader last sent one of its proposals back as a log entry.
     waiting_since: Option<usize>,
     last_proposed_at: usize,
 }
 
 struct OwnFrame {
     bytes: Bytes,
-    /// True once the frame has arrived in an append from the leader. The committer keeps proposing the frame until it
-    /// has applied it, which on a full volume is much later; those repeats do not count as waiting.
+    /// True once the leader has sent this proposal back as a log entry. This member repeats the proposal until it has
+    /// applied it, which on a full volume is much later. Those repeats do not start the timer for lost proposals.
     is_back: bool,
 }
 
@@ -69,7 +69,7 @@ impl RaftNode {
     }
 
     /// True if this follower has waited longer than `return_ticks_max` for the leader to send one of its proposals back
-    /// as a log entry. The committer repeats a proposal until then, so only the time up to the last repetition counts.
+    /// as a log entry. The wait is measured up to the latest proposal, so only retries make it grow.
     pub(super) fn has_lost_proposals(&self) -> bool {
         let waits = &self.write_waits;
         waits.waiting_since.is_some_and(|since| waits.last_proposed_at - since >= self.return_ticks_max())
@@ -95,8 +95,8 @@ impl RaftNode {
         waits.waiting_since.get_or_insert(self.ticks);
     }
 
-    /// Marks this member's proposals that appear in `entries`, which the leader has sent, as returned. A new match
-    /// stops the timer for lost proposals.
+    /// Marks this member's proposals that appear in `entries`, which the leader has sent, as returned. The first return
+    /// of any proposal stops the timer for lost proposals.
     pub(super) fn record_returns(&mut self, entries: &[Entry]) {
         let waits = &mut self.write_waits;
         for own in waits.proposed.iter_mut().filter(|own| !own.is_back) {

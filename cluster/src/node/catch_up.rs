@@ -1,4 +1,4 @@
-//! Sends a follower the entries that have left the cache, without reading the disk on this thread.
+//! Sends a lagging follower the log entries that are no longer in memory. A separate thread reads them from the disk.
 
 use storage::MemberId;
 
@@ -29,8 +29,8 @@ impl RaftNode {
         }
     }
 
-    /// Frees the old entries that were read from the disk, unless a live follower still needs entries older than the
-    /// cache.
+    /// Frees the old entries that were read from the disk, unless a live follower still needs entries that the log no
+    /// longer keeps in memory.
     pub(super) fn drop_unneeded_entries(&self) {
         if !self.followers_behind_cache().into_iter().any(|id| self.is_alive(id)) {
             self.store.drop_read_entries();

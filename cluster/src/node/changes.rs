@@ -1,6 +1,6 @@
-//! Membership changes. A change that could cost the quorum waits for a *roll call*: the voters that it needs must
-//! answer a new heartbeat, and fsync what was committed when the change was requested. An answer alone is not enough,
-//! because a member whose disk hangs still answers.
+//! Membership changes. If a change could leave the cluster without a quorum, the leader first holds a *roll call*:
+//! enough voters must answer a new heartbeat, and fsync what was committed when the change was requested. An answer
+//! alone is not enough, because a member whose disk hangs still answers.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,8 @@ pub(super) struct RollCall {
 
 impl RaftNode {
     pub(super) fn ask_for_change(&mut self, asked: AskedChange, reply: oneshot::Sender<ChangeOutcome>) {
-        // Assume at first that all members answer: a new leader may not have heard from a healthy follower yet.
+        // Refuse at once only a change that would fail even if all members answered. Silence proves nothing yet: a new
+        // leader may not have heard from a healthy follower.
         if let Err(refusal) = self.next_table(&asked, |_| true) {
             return drop(reply.send(Err(refusal)));
         }
@@ -59,8 +60,8 @@ impl RaftNode {
         self.call_the_roll();
     }
 
-    /// Proposes or refuses the pending membership change if enough members have answered, or if its deadline has passed
-    /// or it cannot be made now. Otherwise sends another round of heartbeats for it.
+    /// Proposes the pending membership change if enough members have answered. Refuses it if its deadline has passed,
+    /// or if this member can propose no change now (`NotNow`). Otherwise sends another round of heartbeats for it.
     pub(super) fn call_the_roll(&mut self) {
         self.conclude_roll_call();
         let Some(call) = &self.roll_call else { return };
@@ -104,8 +105,9 @@ impl RaftNode {
     }
 
     /// Builds the table of members that results from the change. Refuses the change if the cluster could then lack a
-    /// quorum; `answers` tells which members count as reachable. Adding a second voter is exempt from the check that a
-    /// quorum has started, because that voter cannot start before it is added.
+    /// quorum; `answers` tells which members count as reachable. After an addition or removal, a quorum must consist of
+    /// voters that have started at least once. Adding a second voter is exempt, because it cannot start before it is
+    /// added.
     fn next_table(
         &self,
         &AskedChange { id, ref change, successor }: &AskedChange,

@@ -1,4 +1,4 @@
-//! Detects committed entries that contradict another member's, before raft panics or confirms entries unchecked.
+//! Detects that this member's committed entries contradict another member's, which raft would miss or panic on.
 //!
 //! Logs diverge like that when a quorum loses entries: a disk lied about an fsync, or a machine was rolled back. The
 //! elected leader's log wins. The diverged member keeps its files and never votes again.
@@ -43,8 +43,8 @@ impl RaftNode {
         }
 
         let contradiction = match message.msg_type {
-            // The index in a ReadIndex response is always that of an entry of the leader's own term, so it can be
-            // checked against this log.
+            // The index in a ReadIndex response is always that of an entry of the leader's own term. So the message's
+            // term is that entry's term, and can be compared with this log.
             MessageType::MsgReadIndexResp => Some(message.index).filter(|index| self.contradicts(*index, message.term)),
             MessageType::MsgAppend | MessageType::MsgSnapshot => {
                 let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
@@ -57,8 +57,8 @@ impl RaftNode {
         Err(Departure::diverged(&format!("the leader {:x} has another entry at position {index}", message.from)))
     }
 
-    /// Persists the commit index once it has not moved for an election timeout. Otherwise, after a crash, another
-    /// leader could replace the last write unnoticed.
+    /// Persists the commit index once it has not moved for an election timeout. Otherwise the last write would look
+    /// uncommitted after a crash, and a leader that lacks it could overwrite it without an error.
     pub(super) fn store_commit_at_rest(&mut self) {
         if !self.ticks.is_multiple_of(self.settings.election_ticks) {
             return;
@@ -93,9 +93,9 @@ impl RaftNode {
             && (has_other_commit || self.contradicts(request.index, request.log_term))
     }
 
-    /// Steps `append`. If an append lies below the commit index, raft acknowledges the commit index without comparing
-    /// the logs. That is safe only if the entry at the commit index came from the same leader. Otherwise this function
-    /// lowers the acknowledged index to the last index of `append`.
+    /// Passes `append` to raft. If `append` ends below this member's commit index, raft acknowledges the commit index
+    /// without comparing the logs. That is safe only if the entry at the commit index came from the same leader. If it
+    /// is of an earlier term, this function lowers the acknowledged index to the last index of `append`.
     pub(super) fn take_append(&mut self, append: Message) {
         let (committed, committed_term) = self.raw.raft.raft_log.commit_info();
         let end = append.index + append.entries.len() as u64;

@@ -1,7 +1,8 @@
 //! Keeps a leader from resending entries that are still in flight.
 //!
-//! Raft assumes that a follower which answers a heartbeat has received or lost all earlier entries. But here heartbeats
-//! overtake entries. So the leader sends an empty append after the entries, and resends them only if that is rejected.
+//! Raft assumes that a follower which answers a heartbeat has received or lost all earlier entries. But Sternpost sends
+//! heartbeats on a separate connection, so they can overtake entries. The leader therefore sends an empty append after
+//! the entries, and resends them only if the follower rejects that append.
 
 use raft::ProgressState;
 use raft::prelude::Message;

@@ -3,12 +3,12 @@
 //! Each file adds one rule to raft-rs:
 //!
 //! - `ready.rs` persists, sends and applies. `syncs.rs` lets raft go on during an fsync.
-//! - `votes.rs` lets a candidate hear all voters, and `divergence.rs` notices a log that contradicts the leader's.
+//! - `votes.rs` makes a candidate wait for all voters, and `divergence.rs` notices a log that contradicts the leader's.
 //! - `proposals.rs` drops late and repeated proposals. `changes.rs` guards changes of the members.
 //! - `short_reads.rs` answers a follower's read without a round of heartbeats.
-//! - `flow.rs` and `catch_up.rs` feed followers. `pins.rs` keeps the log during a snapshot transfer.
+//! - `flow.rs` and `catch_up.rs` send entries to followers. `pins.rs` keeps the log during a snapshot transfer.
 //! - `pace.rs` reacts to a slow disk, and `out_of_space.rs` to a full one.
-//! - `blockage.rs` notices writes that do not commit. `resignation.rs` deposes a leader whose link is the cause.
+//! - `blockage.rs` notices writes that do not commit. `resignation.rs` deposes a leader whose network is the cause.
 //!
 //! The rules change raft's state only through `adapter.rs`, which lists each edit. The facts that they exchange travel
 //! in message fields that raft does not read (`notes.rs`), so members of older releases ignore them.
@@ -70,7 +70,8 @@ pub struct NodeSettings {
     pub id: MemberId,
     /// The election timeout, in ticks. The member campaigns after one to two timeouts without a leader.
     pub election_ticks: usize,
-    /// The size of the log's *tail*: the newest entries, which stay after a flush for members that lag.
+    /// The size of the log's *tail*: the newest entries, which are kept for lagging members even after their writes
+    /// have reached the database file.
     pub tail_bytes: u64,
 }
 
@@ -91,7 +92,7 @@ pub enum Departure {
     #[error("this member is too far behind, and starts again from the state of another")]
     Behind,
     /// This member was removed from the cluster.
-    // Start scripts for etcd wait for the words before the semicolon.
+    // Keep etcd's wording up to the first semicolon of this message: start scripts search the log for it.
     #[error(
         "the member has been permanently removed from the cluster; it can return only through member add, \
          and then with an empty directory and --initial-cluster-state=existing; or with --rejoin. After a \
@@ -135,7 +136,7 @@ pub(crate) enum NodeInput {
     /// The connection to the leader has broken. The last proposal may be lost, so its repeat must not be dropped as a
     /// duplicate.
     LinkBroken,
-    /// Frees the flushed part of the log, even if a lagging member needs it.
+    /// Frees the log entries whose writes are in the database file, even if a lagging member needs them.
     ShedLog,
 }
 
@@ -165,8 +166,8 @@ pub(crate) struct RaftNode {
     settings: NodeSettings,
     reads: PendingReads,
     ticks: usize,
-    /// The commit index as `store_commit_at_rest` last saw it, one election timeout ago at most. An unchanged index
-    /// means that the log is idle.
+    /// The commit index at the last check of `store_commit_at_rest`, which checks once per election timeout. If the
+    /// index is the same at the next check, the log is idle.
     resting_commit: u64,
     /// The last two samples of the commit index, older first, taken four times per election timeout. A leadership
     /// transfer prefers a follower whose log reaches the older one.
@@ -195,7 +196,7 @@ pub(crate) struct RaftNode {
     /// The followers that were sent an empty append in this heartbeat interval, to check that their entries have
     /// arrived.
     asked_for_arrival: BTreeSet<MemberId>,
-    /// True while the log is out of space. `raw` then has state that the files lack, and must not be used.
+    /// True while the log is out of space. The raft-rs state in `raw` is then ahead of the disk, and must not be used.
     is_silent: bool,
 }
 
@@ -263,7 +264,7 @@ impl RaftNode {
         Ok(())
     }
 
-    /// True if `handle` and `advance` are expected not to wait for the disk for this input. Only speed depends on it.
+    /// True if `handle` and `advance` should not have to wait for the disk for `input`. A wrong guess only costs time.
     pub(crate) fn needs_no_disk(&self, input: &NodeInput) -> bool {
         let raft = &self.raw.raft;
         let is_light = match input {

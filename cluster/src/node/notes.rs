@@ -1,15 +1,16 @@
 //! The *notes* of a message: facts that travel in fields which raft does not read for that kind of message.
 //!
-//! A release that does not know a note sends zero in its field, and ignores the field. So zero means "unknown".
+//! A release that does not know a note sends zero in its field, and ignores the field. So zero means "unknown". The
+//! table shows which field carries which note; `MessageNotes` explains the notes.
 //!
 //! | message | `reject_hint` | `log_term` | `index` | `commit_term` | `reject` |
 //! |---|---|---|---|---|---|
-//! | append | tick + 1 | | | | |
-//! | heartbeat | tick + 1 | committed term | pinned index | fetcher | commit is everywhere |
-//! | answer to a heartbeat | is reluctant | follower's report | pinned index | fetcher | |
-//! | proposal | | echoed term | echoed tick | | |
-//! | question for a read | | asker's term | | | |
-//! | answer to a pre-vote | has just had a leader | | | | |
+//! | append | leader's tick + 1 | | | | |
+//! | heartbeat | leader's tick + 1 | `committed_term` | `pin.index` | `pin.fetcher` | `is_commit_everywhere` |
+//! | heartbeat response | `is_reluctant` | `report` | `pin.index` | `pin.fetcher` | |
+//! | proposal | | `echo.term` | `echo.tick` | | |
+//! | ReadIndex request | | `asked_in` | | | |
+//! | pre-vote response | `has_just_had_leader` | | | | |
 
 use raft::prelude::{Message, MessageType};
 use storage::MemberId;
@@ -21,7 +22,7 @@ pub(super) struct LeaderTick {
     pub(super) tick: u64,
 }
 
-/// A member that fetches a snapshot, and needs the entries after `index`.
+/// Asks the receiver to keep the log entries after `index`, which `fetcher` needs once it has fetched a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PinNote {
     pub(super) fetcher: MemberId,
@@ -74,7 +75,8 @@ pub(super) enum MessageNotes {
         echo: Option<LeaderTick>,
     },
     ReadQuestion {
-        /// The term of the follower that sends the ReadIndex request, taken after the client's read began.
+        /// The follower's term when it sent the ReadIndex request. It proves that the follower knew no later term when
+        /// the client's read began.
         asked_in: Option<u64>,
     },
     PreVoteAnswer {

@@ -1,6 +1,6 @@
 //! Keeps the member out of Raft while its log is out of space, and restarts raft from its files once there is space.
 //!
-//! To Raft, this looks like a crash and a restart, which it allows at any time. The thread never waits for the volume.
+//! To Raft, this is a crash and a restart, which are safe at any time. The Raft thread never waits for free space.
 
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! Transfers the leadership if the followers' disks are much faster than the leader's.
 //!
-//! Followers commit without the leader's disk, but the leader's own clients wait for it. The leader times each entry
-//! twice: until its own fsync, and until a quorum of followers has confirmed it. On equal disks the first time is at
-//! most twice the second, because an entry may wait for a running write. One fast follower is not enough: its election
-//! would need the vote of a member with a slow disk, which may come too late every time.
+//! A quorum of followers can commit without the leader's disk, but the leader's own clients wait for that disk. The
+//! leader measures how long an entry waits for its own fsync, and how long for a quorum of followers. On equal disks,
+//! its own fsync takes at most twice as long, because it may queue behind a running write. One fast follower is not
+//! enough: to be elected, it would need a slow member to fsync its vote, which may take too long every time.
 //!
 //! The leader transfers the leadership after one wait of 1.5 election timeouts for its disk, or after several seconds
 //! in which its waits exceed one heartbeat interval.
@@ -17,11 +17,12 @@ use super::{RaftNode, TICKS_PER_HEARTBEAT};
 /// The leader's disk counts as slow while an entry has waited for the leader's fsync longer than one heartbeat
 /// interval, and more than this many times as long as for a quorum of followers.
 const SLOWER_FACTOR: usize = 4;
-/// The period, in election timeouts, at which `Pace::slow_ticks` is halved. The leader transfers the leadership when
-/// that count reaches the ticks of one period, which happens if its disk is slow for over half of the time.
+/// The period, in election timeouts, at which the count of ticks with a slow disk is halved. The leader transfers the
+/// leadership when that count reaches the length of one period, which happens if its disk is slow over half the time.
 const SPAN_ELECTIONS: usize = 5;
-/// After a member has transferred the leadership because of a slow disk, it does not do so in a later term for this
-/// many election timeouts. Otherwise the leadership could go round in circles. A stalled disk is handled separately.
+/// If a member gives up the leadership because of a slow disk and is elected again, it does not give it up for that
+/// reason within this many election timeouts of the first transfer. Otherwise the leadership could go round in circles.
+/// A leader that stops applying entries still steps down (`guards/health.rs`).
 const CIRCLE_ELECTIONS: usize = 60;
 
 /// How long this leader's entries wait for the disks, in ticks.

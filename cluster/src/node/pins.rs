@@ -1,12 +1,13 @@
 //! Keeps the log entries that a *fetcher*, a member that fetches a snapshot, needs afterwards.
 //!
-//! Such a *pin* prevents trimming until the fetcher needs only the log's tail, which is kept anyway.
+//! A *pin* is an index after which the log must not be trimmed. It lasts until the fetcher needs only the log's *tail*,
+//! the newest entries, which are kept anyway.
 //!
 //! Any member may send the snapshot, and any voter may lead when the fetcher returns, so all members must keep the log.
-//! The sender announces its pins in its answers to heartbeats, and the leader announces all pins in its heartbeats. A
-//! pin that nobody repeats expires.
+//! The snapshot's sender announces its pins in its answers to heartbeats, and the leader announces all pins in its
+//! heartbeats. A pin that nobody repeats expires.
 //!
-//! By default, a pin gives the fetcher 2 minutes to start on the snapshot, and 30 minutes to catch up.
+//! By default, a pin gives the fetcher 2 minutes to start from the received snapshot, and 30 minutes to catch up.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +16,10 @@ use storage::MemberId;
 use super::notes::PinNote;
 use super::{RaftNode, TICKS_PER_HEARTBEAT};
 
-/// A pin expires this many election timeouts after another member last announced it. On a leader, the time also
-/// restarts while the fetcher is alive and still catching up.
+/// A member keeps log entries for a snapshot's fetcher for this many election timeouts after another member last asked
+/// it to. On a leader, the time also restarts while the fetcher is alive and still catching up.
 const NAMED_ELECTIONS: usize = 3;
-/// How long a fetcher may take to fsync the received snapshot and to start on it, in election timeouts.
+/// How long a member may take to fsync a received snapshot and to start Raft from it, in election timeouts.
 const START_ELECTIONS: usize = 120;
 /// How long a fetcher may take to catch up, in election timeouts: 30 minutes by default. Its pin then expires, so that
 /// the log kept for a member that is too slow does not fill the other members' volumes.
@@ -32,7 +33,7 @@ pub(crate) enum TransferEvent {
     Failed,
 }
 
-/// The pins that one member knows, by fetcher.
+/// For each member that fetches a snapshot, its *pin*: the index after which this member keeps the log for it.
 #[derive(Default)]
 pub(super) struct LogPins {
     by_fetcher: BTreeMap<MemberId, LogPin>,
@@ -67,8 +68,8 @@ impl LogPins {
     }
 
     /// Returns the pin to announce in a heartbeat or its response; `None` if there is none. A follower announces only
-    /// the pins of its own transfers, because echoed pins would never expire. A message holds one pin, so the pins take
-    /// turns.
+    /// the pins for snapshots that it sends itself. If it repeated the leader's pins, the two would renew them forever.
+    /// A message holds one pin, so the pins take turns.
     pub(super) fn name_one(&self, leads: bool, ticks: usize) -> Option<PinNote> {
         let turn = ticks / TICKS_PER_HEARTBEAT as usize;
         let named = || self.by_fetcher.iter().filter(|(_, pin)| leads || pin.is_own(self.now));
@@ -106,7 +107,8 @@ impl RaftNode {
     }
 
     /// Removes the expired pins. A leader also advances each pin to the last index that its fetcher has acknowledged.
-    /// It renews the pin until the fetcher needs only the log's tail, or `CATCH_UP_ELECTIONS` have passed.
+    /// It renews the pin until the fetcher needs only the newest `tail_bytes` of the log, or `CATCH_UP_ELECTIONS` have
+    /// passed.
     pub(super) fn tick_pins(&mut self) {
         let election_ticks = self.settings.election_ticks;
         let mut pins = std::mem::take(&mut self.pins);

@@ -1,7 +1,8 @@
 //! Keeps late and duplicate proposals out of the log.
 //!
 //! A proposal can wait in a socket's buffer for as long as a partition lasts. Its caller is gone by then, and newer
-//! writes may have been acknowledged. So a proposal echoes the leader's last tick, by which the leader knows its age.
+//! writes may have been acknowledged. So the leader stamps its appends and heartbeats with its tick count, and a
+//! follower copies the latest stamp into each proposal. The stamp tells the leader the proposal's age.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,8 @@ const LOST_ELECTIONS: usize = 8;
 pub(super) struct Proposals {
     heard: LeaderTick,
     /// The last proposal of each proposer: on a leader, the last one appended; on a follower, the last one sent.
-    /// Repeats of earlier proposals are not dropped, because a proposal that arrived out of order has had no effect.
+    /// Repeats of earlier proposals are not dropped, because `apply` skips a proposal that arrives out of order, and
+    /// the proposer must then be able to repeat it.
     last: BTreeMap<MemberId, PassedFrame>,
 }
 
@@ -42,7 +44,7 @@ impl Proposals {
         self.heard = self.heard.max(sent_at.unwrap_or_default());
     }
 
-    /// The leader's tick to echo in a proposal; `None` if the leader of `term` has sent no tick.
+    /// Returns the latest tick count received from the leader of `term`, if any. A proposal carries it to show its age.
     pub(super) fn echo(&self, term: u64) -> Option<LeaderTick> {
         (self.heard.term == term).then_some(self.heard)
     }

@@ -1,7 +1,7 @@
 //! Executes raft's `Ready`: persist, send, apply.
 //!
-//! Two things need not wait for the fsync: a leader's messages, and giving the committer entries that are already
-//! committed and fsynced.
+//! Two things need not wait for the fsync of a `Ready`: sending a leader's messages, and giving entries that are
+//! already committed and fsynced to the *committer*, the thread that applies them to the keyspace.
 
 use std::sync::Arc;
 
@@ -24,9 +24,9 @@ enum SyncMode {
     Beside,
     /// The node's own thread fsyncs the `Ready`.
     Here,
-    /// One of two voters is being removed, and stops as soon as it learns that. The survivor must have the committed
-    /// removal on its disk first: under the old table, it could not win an election alone. So only the survivor
-    /// campaigns, and nothing is sent or given to the committer before the fsync.
+    /// One of two voters is being removed, and stops as soon as it learns that. `survivor`, the other voter, must fsync
+    /// the commit of the removal first, or after a restart it would need the stopped voter to win an election. So only
+    /// `survivor` may campaign, and nothing is sent or applied before the fsync.
     Strict { survivor: MemberId },
 }
 
@@ -93,8 +93,8 @@ impl RaftNode {
     /// entries to the committer. Returns the ids of the members to report to raft as unreachable.
     fn go_ahead(&mut self, ready: &mut Ready, mode: SyncMode, around: &mut impl Surroundings) -> Vec<u64> {
         let is_strict = matches!(mode, SyncMode::Strict { .. });
-        // Send early only if the current term is on the disk. A sole voter elects itself at once, so it may lead before
-        // that.
+        // Send before the fsync only if the current term is already on the disk. A sole voter elects itself at once, so
+        // it can be the leader of a term that it has not stored yet.
         let may_send = !is_strict && self.raw.raft.term == self.store.hard().term;
         let unreached = if may_send { self.send(ready.take_messages(), around) } else { Vec::new() };
 
@@ -131,7 +131,7 @@ impl RaftNode {
         }
 
         // Give the entries to the committer only after the fsync. Once they are applied, a snapshot from this member
-        // could tell the other voter of its removal.
+        // could tell the other voter of its removal, and so stop it too early (see `SyncMode::Strict`).
         if is_strict {
             self.release(ready.committed_entries(), around);
         }

@@ -4,13 +4,13 @@
 //! each answer to a heartbeat tells whether the follower is waiting for its disk, and whether its proposals get lost.
 //! The leader resigns in two cases:
 //!
-//! - A quorum could confirm the leader's entries at once, and does not. A quorum that waits for its disks does not
-//!   count, because every other leader would need those disks too.
+//! - The leader's entries stay uncommitted, although a quorum answers heartbeats and has no fsync pending. A quorum
+//!   that waits for its disks does not count, because every other leader would need those disks too.
 //! - The proposals of a quorum get lost, although the leader commits all entries that it has.
 //!
 //! A leadership transfer would fail, because no successor can catch up. So the leader becomes a follower, and the
-//! others elect a new one. Its log is the longest, so it *abstains* meanwhile: it neither asks for votes nor refuses
-//! them. The abstention is limited in time, because the others may not form a quorum.
+//! others elect a new one. The old leader has the longest log, and would win again. So it *abstains* meanwhile: it
+//! neither asks for votes nor refuses them. It abstains only for a limited time, since the others may be no quorum.
 //!
 //! With the default election timeout, the first case takes 5 s, and the second 6.5 s. Large entries get 1 s more per
 //! 256 KiB and follower.
@@ -97,7 +97,7 @@ impl RaftNode {
         }
 
         // A leader that cannot commit still serves reads and lease renewals, so it stays if nobody can replace it. The
-        // timers restart, because a member that returns may have a good link to this leader.
+        // timers restart, because an unreachable member that comes back may have a good link to this leader.
         if !self.can_be_replaced() {
             self.trouble.undelivered_ticks = 0;
             self.trouble.complaint_ticks = 0;
@@ -107,8 +107,8 @@ impl RaftNode {
         self.time_delivery();
         self.time_complaints();
 
-        // `time_complaints` resets its count once a commit has waited for one election timeout. This limit must be
-        // longer, so that the reset comes first if the proposals are only queued behind a large entry.
+        // Proposals that are only queued behind a large entry are also reported as lost. `time_complaints` discards
+        // such reports once a commit has waited for one election timeout, so this limit must be longer than that.
         let complaint_ticks_max = self.settings.election_ticks * 3 / 2;
         if self.is_delivery_overdue() {
             self.resign("its entries do not reach a quorum");
@@ -203,7 +203,7 @@ impl RaftNode {
         let lacking = self.view.table.members.keys().copied().filter(|id| self.waits_for_no_disk(*id));
         let appends = lacking.filter_map(|id| {
             let progress = self.raw.raft.prs().get(id.0).filter(|progress| progress.matched < self.trouble.awaited)?;
-            // Raft knows of no matching entry until the follower's first confirmation in this term.
+            // `matched` is 0 until the follower first acknowledges an append in this term, so use `next_idx` till then.
             let first = if progress.matched > 0 { progress.matched + 1 } else { progress.next_idx };
             log.entries(first, APPEND_BYTES_MAX, raft::GetEntriesContext::empty(false)).ok()
         });

@@ -31,8 +31,8 @@ impl RaftNode {
 
     pub(crate) fn answer_read(&mut self, mut question: Message) {
         assert!(self.leads(), "only a leader answers reads");
-        // `send` strips a tag, a suffix that makes the ReadIndex context unique, from every `MsgReadIndexResp`. So this
-        // response needs a tag too.
+        // The leader appends a *tag* to each ReadIndex context to make it unique, and `send` strips the tag from every
+        // `MsgReadIndexResp`. So this response needs one too, or `send` would cut off part of the context.
         question.entries.iter_mut().for_each(|name| self.reads.tag(&mut name.data));
         self.raw.answer_read(question);
     }

@@ -1,8 +1,8 @@
 //! Lets Raft go on while the log's writer thread fsyncs.
 //!
-//! The writer thread fsyncs entries that extend the log in the stored term. Only their *confirmations*, the successful
-//! `MsgAppendResponse`s, wait for that fsync. Until then, raft does not count the entries as stored on this member, and
-//! the committer does not get them.
+//! The writer thread fsyncs new entries at the end of the log, as long as term and vote are unchanged. Only their
+//! *confirmations*, the successful `MsgAppendResponse`s, wait for that fsync. Until then, raft does not count the
+//! entries as stored on this member, and the committer does not get them.
 //!
 //! A new term, a vote, a replaced entry or a membership change is different. The node's own thread fsyncs the queued
 //! entries and then the change, before it sends any message that depends on either.

@@ -1,10 +1,11 @@
-//! Lets a candidate hear every voter that it can reach, and give way to one with a better log.
+//! Makes a candidate wait for the pre-vote answer of every voter, and give up if one of them has a better log.
 //!
 //! Raft elects with the first quorum that answers. That loses writes if a disk was rolled back: `a` and `b` acknowledge
 //! a write while `c` lags, `a` is rolled back, and `a` and `c` elect a leader before the refusal of `b` arrives. So a
 //! candidate waits for all answers to its pre-vote, or for a deadline. `b` then wins its own campaign.
 //!
-//! The candidate does not wait if it and the voters that answer have all just lost their leader.
+//! For a fast failover, the candidate does not wait if it and all voters that have answered knew a leader within the
+//! last election timeout.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +44,8 @@ pub(super) struct PreVotes {
 
 impl RaftNode {
     /// Handles a pre-vote request. A candidate whose log is behind this member's gets a refusal even while this member
-    /// has a leader, although raft would not answer then. `lets_pass` is the one exception.
+    /// has a leader, although raft would not answer then. Only a leader that has just resigned may stay silent instead
+    /// (`lets_pass`).
     pub(super) fn take_candidate(&mut self, request: Message) {
         if self.raw.raft.raft_log.is_up_to_date(request.index, request.log_term) {
             self.raw.step(request);
@@ -79,9 +81,9 @@ impl RaftNode {
             && !self.pre_votes.refused_at.is_some_and(is_recent)
     }
 
-    /// Passes the answers to this member's pre-vote on to raft, once they are complete or overdue, or at once after the
-    /// loss of a leader. A refusal makes the member give up the campaign (see `YIELDS_MAX`). Call this on each tick
-    /// too.
+    /// Passes the answers to this member's pre-vote on to raft once all voters have answered or the deadline has
+    /// passed. Does not wait if this member and all that have answered have just lost their leader. A refusal makes the
+    /// member give up the campaign (see `YIELDS_MAX`). Call this after each answer and on each tick.
     pub(super) fn count_pre_votes(&mut self) {
         let is_failover =
             self.has_just_had_leader() && self.pre_votes.answers.values().all(|answer| answer.has_just_had_leader);
