@@ -1,6 +1,6 @@
 //! Linearizable reads that wait for the leader's commit index.
 //!
-//! One ReadIndex request, a *question* in this code, serves all reads that arrived before it was sent.
+//! One ReadIndex request serves all reads that arrived before it was sent.
 
 use std::collections::VecDeque;
 
@@ -11,8 +11,8 @@ use tokio::sync::oneshot;
 /// The linearizable reads of this member that wait for a ReadIndex response.
 #[derive(Debug)]
 pub(crate) struct PendingReads {
-    /// The prefix of this member's ReadIndex contexts: its id and the number of times that it has started. The
-    /// request's number follows, so no context is used twice, even after a restart.
+    /// The prefix of this member's ReadIndex contexts: the member's id and its number of starts. Each request appends
+    /// its own sequence number, so no context is used twice, even after a restart.
     asker: Vec<u8>,
     asked: u64,
     /// True from sending a ReadIndex request until its response arrives, or until `ask_again` treats it as lost.
@@ -20,7 +20,7 @@ pub(crate) struct PendingReads {
     /// The waiting reads, each with the number of the last ReadIndex request that was sent before the read arrived.
     /// Only the response to a later request may serve that read.
     waiting: VecDeque<(u64, oneshot::Sender<Position>)>,
-    /// How many ReadIndex contexts `tag` has tagged. The count is also the value of the latest tag.
+    /// The counter that `tag` increments and appends to each ReadIndex context that this leader receives.
     tagged: u64,
 }
 
@@ -65,8 +65,8 @@ impl PendingReads {
     /// Appends a unique tag to `name`, the context of a ReadIndex request that this leader has received.
     ///
     /// The same context may arrive twice, if a message is repeated or the sender's data directory was rolled back.
-    /// Without the tag, an old heartbeat response with that context would confirm the second request, and with it all
-    /// requests that are queued before it, although they are newer than that heartbeat.
+    /// Without the tag, a late heartbeat response for the first request would confirm the second, and all requests
+    /// queued before it. Those reads could be stale: the old heartbeat does not prove that this member still leads.
     pub(crate) fn tag(&mut self, name: &mut Bytes) {
         self.tagged += 1;
         *name = [&name[..], &self.tagged.to_be_bytes()[..]].concat().into();

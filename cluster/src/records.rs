@@ -13,13 +13,13 @@ use storage::{Digest, Error, Position};
 use crate::encoding::{decode, encode};
 use crate::table::MemberTable;
 
-/// The newest record format that this release reads. Each record stores, as its `kind` in the frame, the oldest format
-/// that can express it.
+/// The newest record format that this release reads. A record's `kind` field holds the oldest format that can express
+/// the record, so an older release refuses only the records that it does not know.
 const FORMAT: u8 = 2;
 /// The approximate number of bytes that one call of `RecordLog::read` reads.
 const READ_BYTES: usize = 1 << 20;
-/// The bytes that ordinary writes leave free in the last WAL segment. On a full disk, the log uses them to write the
-/// `Point` record without which it cannot delete old segments.
+/// The bytes that ordinary writes leave free in the last WAL segment. Old segments can be deleted only after a
+/// `RaftRecord::Point` has recorded the trim, so that record must fit even on a full disk.
 const RESERVE_BYTES: usize = 4096;
 pub(crate) const LOCATION: &str = "the log of this member";
 
@@ -30,8 +30,8 @@ pub(crate) enum RaftRecord {
     /// Marks the entries up to the `LogPoint` as trimmed. The later entries are kept if the `bool` is true, and
     /// discarded if it is false.
     Point(LogPoint, bool),
-    /// `true` records that the database file differs from the quorum's and must be replaced by a snapshot. A later
-    /// `false` clears that mark.
+    /// `true` records that this member's data differs from that of a quorum of members, so a snapshot must replace its
+    /// database file. A later `false` clears that mark.
     Outvoted(bool),
 }
 
@@ -59,14 +59,14 @@ pub(crate) enum Reserve {
     Used,
 }
 
-/// A Raft log entry. Its content is a WAL frame of the keyspace, a table of members, or empty for the entry with which
-/// a new leader begins its term.
+/// A Raft log entry. Its content is a batch of keyspace writes (encoded as a WAL frame), or a `MemberTable` for a
+/// membership change. It is empty in the entry with which a new leader begins its term.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LogEntry {
     pub(crate) index: u64,
     pub(crate) term: u64,
     pub(crate) is_table: bool,
-    /// This field must stay last, so that its bytes end the encoded record.
+    /// This field must stay last: `RecordLog::write` finds its offset by counting back from the record's end.
     pub(crate) content: Bytes,
 }
 
@@ -97,8 +97,8 @@ impl LogEntry {
     }
 }
 
-/// Puts a table of members into the `context` of a conf change entry, not into its `data`. raft-rs decodes `data` as
-/// protobuf, and its protobuf library must not parse bytes from the network.
+/// Puts an encoded `MemberTable` into the `context` of a conf change entry, not into its `data`. raft-rs decodes `data`
+/// with `protobuf` 2.28, which security scanners flag, so that crate must not parse bytes from the network.
 impl From<LogEntry> for Entry {
     fn from(LogEntry { index, term, is_table, content }: LogEntry) -> Entry {
         match is_table {
@@ -124,8 +124,8 @@ impl From<Entry> for LogEntry {
 #[derive(Debug)]
 pub(crate) struct WrittenFrame {
     pub(crate) position: Position,
-    /// For each record of the frame, where its entry's content lies in the WAL segments. `None` if the record is no
-    /// entry, or if large values may not be left in the segment.
+    /// For each record of the frame, where its entry's content lies in the WAL segments, so that a flush can refer to
+    /// large values there. `None` if the record is not an entry, or if the flush must copy the values instead.
     pub(crate) contents: Vec<Option<FramePlace>>,
 }
 
@@ -173,8 +173,8 @@ impl RecordLog {
         self.log.make_room(frame_bytes + RESERVE_BYTES, self.digest).map_err(plain_error)
     }
 
-    /// Starts a new segment after the WAL has lost frames, with space for a frame of `frame_bytes`. Returns false if
-    /// that is not possible now. See `LocalWal::begin_anew`.
+    /// Starts a new segment, with space for a frame of `frame_bytes`, after another program has damaged a WAL file.
+    /// Returns false if the segment cannot be created, as on a full disk. See `LocalWal::begin_anew`.
     pub(crate) fn begin_anew(&mut self, frame_bytes: usize) -> Result<bool, Error> {
         self.log.begin_anew(frame_bytes, self.digest)
     }
@@ -191,8 +191,8 @@ impl RecordLog {
         start_of_its_file.is_some_and(|(start, _)| start > self.log.first())
     }
 
-    /// Does one step of erasing the segments with frames below `below`. Returns true once no such segment is left. See
-    /// `Wal::erase`.
+    /// Marks for deletion every segment that has ever contained a frame below `below`; a later trim deletes it. Call
+    /// this repeatedly: it returns true once no such segment is left. See `Wal::erase`.
     pub(crate) fn erase(&mut self, below: Position) -> Result<bool, Error> {
         self.log.erase(below, self.digest)
     }

@@ -22,9 +22,9 @@ pub struct SharedLog {
 }
 
 impl SharedLog {
-    /// Converts a Raft entry to a WAL frame, stamped with the cluster id and the entry's index. An empty entry becomes
-    /// the frame without records that opens its term. A table of members becomes a copy of that frame, which `apply`
-    /// skips.
+    /// Converts a Raft entry to a WAL frame, with the cluster id and the entry's index in its header. A new leader's
+    /// empty entry becomes an empty frame that announces the term. A membership change becomes the same empty frame,
+    /// which fills its position in the log and has no effect when it is applied again.
     fn frame(&self, entry: &LogEntry) -> Result<StoredFrame, Error> {
         let mut frame = match entry.is_table || entry.content.is_empty() {
             true => FrameBuffer::new(&FrameHeader::of_term(entry.term)),
@@ -44,7 +44,7 @@ impl Wal for SharedLog {
         self.store.trimmed().next()
     }
 
-    /// Always `None`: members compare their logs by the digests that writers put into their frames.
+    /// Always `None`. Members compare their logs by the digest that each frame's proposer puts into its header.
     fn digest_near(&self, _: Position) -> Option<(Position, Digest)> {
         None
     }
@@ -60,7 +60,7 @@ impl Wal for SharedLog {
     }
 
     /// Returns where the content of the entry at `position` lies in Raft's WAL segments. That location is valid for the
-    /// frame too, because the frame differs from the content only in its stamp and checksums.
+    /// frame that `read` returns too, because only the frame's WAL id, position and checksums differ from the content.
     fn place_of(&self, position: Position) -> Option<FramePlace> {
         self.store.content_location(position.0)
     }

@@ -1,7 +1,7 @@
 //! The log of a stopped member, applied in memory for an export.
 //!
-//! A member does not persist each commit index, so its last entries may have been acknowledged although its records do
-//! not say so. All entries are therefore applied, as with `--force-new-cluster`.
+//! The commit index on a member's disk may be stale, so entries above it may already have been acknowledged to clients.
+//! All entries are therefore applied, as with `--force-new-cluster`.
 
 use raft::Storage;
 use storage::{Error, Position, Revision, StoppedMember, WalId};
@@ -33,8 +33,8 @@ impl StoppedLog {
     pub fn apply_to(member: &mut StoppedMember) -> Result<StoppedLog, Error> {
         let (cluster, id) = member.ids();
         let store = RaftStore::open(member.records()?)?;
-        // Read the data even if it is marked for a resync. It may be the only copy of writes that the other members
-        // have lost.
+        // Read the data even if it is marked to be replaced by a snapshot. It may be the only copy of writes that the
+        // other members have lost.
         store.overlook_outvoting();
         let unreadable = |error: raft::Error| Error::corrupt(LOCATION, error.to_string());
         let last = store.last_index().map_err(unreadable)?;

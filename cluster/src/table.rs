@@ -6,9 +6,9 @@ use raft::prelude::{ConfChange, ConfChangeType, ConfState};
 use serde::{Deserialize, Serialize};
 use storage::MemberId;
 
-/// The newest version of the log that this release applies. A new kind of record needs a new version, and so does a
-/// change in how `apply` treats an old kind. A version may be written only once [`MemberTable::log_version`] has
-/// reached it.
+/// The newest log format version that this release can apply. A new kind of record needs a new version, and so does a
+/// change in how an old kind is applied to the keyspace. A member may write a version only once all members support it,
+/// as [`MemberTable::log_version`] shows.
 pub const LOG_VERSION: u32 = storage::wal::LogVersion::NEWEST.0;
 
 /// The members of a cluster.
@@ -110,8 +110,8 @@ impl MemberTable {
         self.members.get(&id)?.published.as_ref()
     }
 
-    /// True if this table may be `earlier` or a later edition of it. A removal is permanent, so a table that lists a
-    /// removed member belongs to a diverged log, whatever its edition.
+    /// True if this table may be `earlier` or a later version of it. A removal is permanent, so a table with a member
+    /// that `earlier` has removed belongs to a diverged log, even if its version number (`edition`) is higher.
     pub fn may_follow(&self, earlier: &MemberTable) -> bool {
         self.edition >= earlier.edition && !self.members.keys().any(|id| earlier.removed.contains(id))
     }
@@ -154,8 +154,8 @@ impl MemberTable {
     }
 
     /// Builds the table for `--force-new-cluster`: `id` is the only voter, and all other members are removed.
-    /// `peer_urls` is used only if `id` has no row. The edition rises by 2^32, so that it stays above any edition that
-    /// the old cluster can reach.
+    /// `peer_urls` is used only if `id` has no row. The table's version number (`edition`) rises by 2^32, so that it
+    /// stays above any that the old cluster can reach.
     pub(crate) fn cut_down_to(&self, id: MemberId, peer_urls: &[String]) -> MemberTable {
         let mut next = MemberTable { edition: self.edition + (1 << 32), ..self.clone() };
         let of_flags = || MemberRow { peer_urls: peer_urls.to_vec(), ..MemberRow::default() };

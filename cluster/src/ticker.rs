@@ -1,4 +1,4 @@
-//! Lets the Raft thread time its own ticks. While no tick is urgent, the thread wakes only once per heartbeat.
+//! Lets the Raft thread time its own ticks. An idle thread wakes only once per heartbeat, and handles several at once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,9 +35,9 @@ impl Ticker {
         passed.min(self.stride)
     }
 
-    /// Consumes the ticks that have passed so far in the Raft thread's sleep, for a caller that handles an input on its
-    /// own thread. Returns their number. The last planned tick is left to the Raft thread, because it may need the
-    /// disk.
+    /// Consumes the ticks that have passed while the Raft thread sleeps, and returns their number. Another thread calls
+    /// this before it handles a Raft input itself. That thread should not wait for the disk, so the last planned tick,
+    /// which may cause disk I/O, is left to the Raft thread.
     pub(crate) fn take_early(&mut self) -> u32 {
         let early = self.passed().min(self.stride - 1);
         self.last += self.period * early;

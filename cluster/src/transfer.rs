@@ -24,7 +24,7 @@ impl ClusterHandle {
 }
 
 impl StateTransfer {
-    /// Records that the last chunk is sent. The log stays pinned until the receiver has caught up, or has timed out.
+    /// Records that the last chunk is sent. The log entries are kept until the receiver has caught up or timed out.
     pub fn finish(mut self) {
         self.end = TransferEvent::Sent;
     }

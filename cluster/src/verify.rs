@@ -7,8 +7,8 @@ use storage::{Environment, Error, StoppedMember, VerifyReport};
 use crate::store::RaftStore;
 
 /// Runs [`storage::verify`], which checks each WAL frame but not the Raft log in them. If that finds no damage, also
-/// opens a member's Raft log, and adds any error to the report. A WAL without its oldest segment has intact frames, but
-/// may lack entries that a start needs.
+/// opens a member's Raft log, and adds any error to the report. Only this second check notices that Raft entries are
+/// missing because the oldest segment was lost: the remaining frames are all intact.
 pub fn verify(dir: &Path, environment: &Environment, cache_bytes: usize) -> Result<VerifyReport, Error> {
     let mut report = storage::verify(dir, &environment.fs, cache_bytes)?;
     if !report.damage.is_empty() {

@@ -1,7 +1,8 @@
 //! Tells a compactor whether a store is nearly full, and which revisions are too young to compact.
 //!
-//! An *early* compaction frees space before the retention has ended. The store's own compactor uses `is_near_limit` to
-//! set its pace, and `SparedRevisions` to keep the last second readable. `space.rs` decides when it compacts early.
+//! An *early* compaction frees space before the retention has ended. The automatic compaction in `storage` polls more
+//! often while `is_near_limit`, and uses `SparedRevisions` to keep the last second readable. `space.rs` decides when to
+//! compact early.
 
 use std::time::Duration;
 

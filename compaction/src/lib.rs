@@ -2,7 +2,7 @@
 //!
 //! Under multi-version concurrency control (MVCC), each write adds a version of a key, so old versions accumulate. A
 //! compaction at revision C ends reads below C. A version below C can then be deleted if it is a tombstone, or if its
-//! key has a newer version at or below C. Kept history delays that deletion.
+//! key has a newer version at or below C. The store may retain such versions for a while, as *kept history*.
 //!
 //! **This crate contains only rules, and deletes nothing.** `storage/src/db/write/sweep.rs` deletes the rows, and
 //! `docs/design/storage.md` shows which. The crate has no store and no clock: the caller passes sizes and the time, and

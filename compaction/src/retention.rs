@@ -1,8 +1,8 @@
 //! The retention of automatic compaction: which revisions stay readable, by age or by number.
 //!
 //! The schedule only computes the revision to compact at. The caller passes in the time and the current revision, and
-//! compacts. The store's own compactor calls `expired` once per `round`. `sample` and `compacted` follow etcd's slower
-//! schedule, for programs that compact by themselves.
+//! compacts. The automatic compaction in `storage` calls `expired`, at the interval that `round` returns. `sample` and
+//! `compacted` follow etcd's slower schedule, for programs that compact by themselves.
 
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ const BY_NUMBER: Duration = Duration::from_secs(300);
 const HOUR: Duration = Duration::from_secs(3600);
 /// How often the current revision is sampled per retention period, or per hour if the period is longer.
 const SAMPLES: u32 = 10;
-/// The shortest interval between two rounds of the store's own compactor.
+/// The shortest interval that `round` returns.
 const ROUND_MIN: Duration = Duration::from_secs(1);
 
 impl CompactionSchedule {
@@ -65,8 +65,8 @@ impl CompactionSchedule {
     ///
     /// `dated` is the newest expired revision according to the wall-clock times that the store has recorded, which
     /// survive a restart. Under `Policy::Age`, the result is the higher of `dated` and the revision that this
-    /// schedule's own samples give. The samples are needed because recorded times never decrease: after one write under
-    /// a clock that was ahead, all later revisions look too young.
+    /// schedule's monotonic samples give. `dated` alone is not enough, because recorded times never decrease: after one
+    /// write while the wall clock was ahead, all later revisions look too young.
     pub fn expired(&mut self, now: Duration, current: Revision, dated: Option<Revision>) -> Revision {
         match self.policy {
             Policy::KeepAll => Revision(0),
@@ -78,7 +78,7 @@ impl CompactionSchedule {
         }
     }
 
-    /// How often the store's own compactor calls `expired` and compacts; `None` if never.
+    /// How often the automatic compaction in `storage` calls `expired` and compacts; `None` if never.
     pub fn round(&self) -> Option<Duration> {
         self.interval().map(|interval| interval.clamp(ROUND_MIN, BY_NUMBER))
     }
@@ -99,7 +99,7 @@ impl CompactionSchedule {
         if is_due { Some(target) } else { None }
     }
 
-    /// Records that `revision` is compacted, whether by this proposal or earlier, and schedules the next proposal. Do
+    /// Records that the store is compacted at `revision`, even if it already was, and schedules the next proposal. Do
     /// not call this after a failure, so that the next `sample` proposes again.
     pub fn compacted(&mut self, revision: Revision, now: Duration) {
         self.done = self.done.max(revision);

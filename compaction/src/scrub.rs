@@ -4,9 +4,9 @@ use std::time::Duration;
 
 /// Schedules scrubs and limits their speed.
 ///
-/// The first scrub begins a minute after the start, or after one interval if that is shorter. So corruption that ended
-/// the previous process is soon found again. Later scrubs begin once per interval. A scrub that takes longer delays the
-/// next one.
+/// The first scrub begins a minute after the start, or after one interval if that is shorter. So if corruption has
+/// stopped the server, it is found again soon after the restart. Later scrubs begin once per interval. A scrub that
+/// takes longer delays the next one.
 #[derive(Clone, Copy, Debug)]
 pub struct Scrubbing {
     interval: Duration,

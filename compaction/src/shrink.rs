@@ -20,7 +20,7 @@ pub struct Sizes {
 /// The maintenance that `Shrinking::propose` asks its caller to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proposal {
-    /// Flush, so that WAL segments can be released.
+    /// Flush recent writes to the database file, so that their WAL segments can be released.
     Flush,
     /// Defragment the database file even under load, because more than half of it is free pages.
     RewriteAtWork,
@@ -34,13 +34,13 @@ pub enum Proposal {
 /// | proposal | condition |
 /// |---|---|
 /// | `RewriteAtWork` | in six checks in a row, free pages outweigh used ones and take more than 32 MiB |
-/// | `RewriteAtRest` | after six checks with few changes, free pages are an eighth of the used ones and take more than 4 MiB |
+/// | `RewriteAtRest` | after six checks with few changes, free pages exceed an eighth of the used ones and 4 MiB |
 /// | `Flush` | after six checks without a change, if a flush would release WAL segments |
 ///
 /// On a small volume, the 32 and 4 MiB are capped at 6.25 % of the sum of the file and the free space. Twice the size
-/// of the new file must be free. The next defragmentation waits 10 times as long as the last one took, or 100 times at
-/// rest. The real size after a defragmentation corrects the next estimate, so a file that stays large is not
-/// defragmented for ever. After a failure, no defragmentation is proposed for ten minutes.
+/// of the new file must be free. The next defragmentation waits 10 times as long as the last one took, and
+/// `RewriteAtRest` 100 times. The real size after a defragmentation corrects the next estimate, so a file that cannot
+/// shrink is not defragmented again and again. After a failure, no defragmentation is proposed for ten minutes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Shrinking {
     /// The value of `Sizes::rewritten` just after the last defragmentation. Its difference from `left` is the error of

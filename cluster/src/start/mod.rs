@@ -1,4 +1,4 @@
-//! Decides each step of a start, without I/O.
+//! Decides each step of a server's startup (a *start*), without I/O.
 //!
 //! The caller inspects the directory, asks [`next_step`], runs the step, and records it in [`StartFacts::last`]. Steps
 //! come in the order of their declaration, each at most once, so every start ends.
@@ -22,7 +22,8 @@ pub struct StartFlags {
     pub must_exist: bool,
     /// `--initial-cluster` names only other members.
     pub is_unlisted: bool,
-    /// True if `--initial-cluster` names several peers, but the other flags would make this server run without them.
+    /// True if `--initial-cluster` names several peers, but this server would run without them: the list is malformed,
+    /// gives all peers one name, or is overruled by `--replicated=false`.
     pub has_stray_peers: bool,
     /// `--adopt-etcd-data`.
     pub adopts: bool,
@@ -49,7 +50,7 @@ pub struct MemberFlags {
 
 impl MemberFlags {
     /// True if the flags let this server discard `dir` and get its data from the other members through `--rejoin`.
-    /// False if `dir` has etcd's folder: such a directory is migrated or refused instead.
+    /// False if `dir` has a `member/` folder from etcd: such a directory is migrated or refused instead.
     pub fn can_replace(self, dir: &DirState) -> bool {
         self.rejoins && self.lists_several && self.lists_itself && dir.etcd == EtcdFolder::Missing
     }
@@ -62,15 +63,15 @@ pub struct StartFacts {
     pub last: Option<StartStep>,
     /// True if `MemberAdd` is turning this single node into a member.
     pub grows: bool,
-    /// The defect for which the server has restarted itself; `None` at an ordinary start.
+    /// The fault in its data or Raft log that made the server restart itself; `None` at an ordinary start.
     pub defect: Option<Defect>,
     /// `--wal-dir` contains the WAL of an etcd.
     pub has_etcd_wal: bool,
-    /// Set by the step `CheckFormerStore`: the directory has remains of an earlier store, or the backup bucket has a
-    /// backup of one.
+    /// Set by the step `CheckFormerStore`: the directory has files left over from an earlier store, or the backup
+    /// bucket has a backup of one.
     pub has_former_store: bool,
-    /// Set by the step `Replace` or `FindMemberEntry`: a member entry was found for this directory. That is the cluster
-    /// id, the member id and the table of members with which the directory is to start.
+    /// Set by the step `Replace` or `FindMemberEntry`: the other servers have supplied the cluster id, member id and
+    /// table of members (together, the *member entry*) with which this directory is to start.
     pub has_member_entry: bool,
     /// Set by the step `CheckForce`: `--force-new-cluster` is given, and no earlier start has already applied it.
     pub may_force: bool,
@@ -78,7 +79,7 @@ pub struct StartFacts {
     pub log: Option<LogState>,
 }
 
-/// What a locked data directory contains and, for a member's, whether its Raft log continues its database file.
+/// What a locked data directory contains and, for a member, whether its database file can catch up from its Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogState {
     /// The directory has no data.
@@ -111,7 +112,7 @@ impl LogState {
 /// One step of a start. A step that fails ends the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StartStep {
-    /// Complete an interrupted migration from etcd that was exchanging the folder `member`, or moving files into it.
+    /// Complete an interrupted migration from etcd that was replacing the folder `member/`, or moving files into it.
     FinishMigration,
     /// Convert etcd's data in this directory to Sternpost's format, for `--adopt-etcd-data`.
     Adopt,
@@ -119,8 +120,8 @@ pub enum StartStep {
     WarnOfEtcdFolder,
     /// Restore the backup into this directory without data, for `--restore-if-missing`, if a backup exists.
     Restore,
-    /// Search the directory for remains of an earlier store, and the backup bucket for a backup of one. The result goes
-    /// into `StartFacts::has_former_store`.
+    /// Search the directory for files left over from an earlier store, and the backup bucket for a backup of one. The
+    /// result goes into `StartFacts::has_former_store`.
     CheckFormerStore,
     /// Ask the cluster for a new member id in place of this server's old one, then set the unusable files aside.
     Replace,
@@ -132,8 +133,8 @@ pub enum StartStep {
     LeaveCluster,
     /// Serve as a single node, without Raft. No step follows.
     ServeAlone,
-    /// Before bootstrapping a cluster of one, listen briefly on the peer URLs. A call there may show that an existing
-    /// cluster expects this server as its member.
+    /// Before bootstrapping a cluster of one, listen briefly on the peer URLs. Refuse to start if a running cluster
+    /// connects there, because it has a member at those URLs.
     AwaitCallers,
     /// Lock the directory, and open Raft's log.
     OpenWal,
@@ -150,7 +151,8 @@ pub enum LogStep {
     CheckValueFiles,
     /// Check whether an earlier start has already applied `--force-new-cluster`.
     CheckForce,
-    /// Refuse `--force-new-cluster` while a quorum answers. Otherwise, cancel a pending resync of the database file.
+    /// Refuse `--force-new-cluster` while a quorum answers. Otherwise, keep the database file even if it is marked to
+    /// be replaced by a snapshot.
     CheckQuorumIsLost,
     /// Copy the files of a member whose state differs from the quorum's to `diverged/`, and delete its database file.
     KeepOutvoted,
@@ -164,11 +166,11 @@ pub enum LogStep {
     Join,
     /// Bootstrap a cluster.
     Bootstrap,
-    /// Begin Raft's log at the position of the database file.
+    /// Record this start in Raft's log, and count the entries in the database file as committed.
     StartLog,
     /// Apply `--force-new-cluster`: remove all other members.
     Force,
-    /// Let a later `--force-new-cluster` take effect again.
+    /// At a start without `--force-new-cluster`, forget that the flag was applied, so that it can take effect again.
     RearmForce,
 }
 
@@ -177,7 +179,7 @@ pub enum LogStep {
 pub enum StartRefusal {
     /// The data directory, or the file that identifies its store, cannot be read.
     Unreadable(Error),
-    /// etcd's folder has a write-ahead log, but no database file.
+    /// etcd's `member/` folder has a write-ahead log, but no database file.
     EtcdDatabaseMissing,
     /// The directory is empty, and `--wal-dir` contains the WAL of an etcd.
     BesideEtcdWal,
@@ -187,13 +189,13 @@ pub enum StartRefusal {
     RestoreOfMember,
     /// The flags of a member are invalid.
     InvalidMemberFlags,
-    /// The directory is empty, but `--initial-cluster-state=existing` says that this single node already has data.
+    /// The directory is empty, and `--initial-cluster-state=existing` forbids a single node to create a new store.
     NothingExists,
     /// The directory is empty, and `--initial-cluster` names only other members.
     Unlisted,
     /// The directory is empty, and the server would create a store without the peers in `--initial-cluster`.
     StrayPeers,
-    /// The directory has no data, but it has remains of a store, or the bucket has a store's backup.
+    /// The directory has no data, but files of an earlier store are left in it, or the backup bucket has a backup.
     BesideFormerStore,
     /// `--force-new-cluster` is given to a member whose database file is missing or older than its log.
     ForceWithoutState,
@@ -202,7 +204,7 @@ pub enum StartRefusal {
     Banned,
 }
 
-/// Chooses the step after `facts.last`. Once the directory is locked, `facts.log` describes its data, not `dir`.
+/// Chooses the step after `facts.last`. From `OpenWal` on, `facts.log` replaces `dir` as the description of the data.
 ///
 /// # Panics
 /// If the start has had its last step, or if `OpenWal` has not set `facts.log`.
@@ -294,7 +296,7 @@ impl Start<'_> {
             (true, false) => Ok(Some(StartStep::Adopt)),
             (true, true) => Err(StartRefusal::TwoStores),
             (false, true) => Ok(Some(StartStep::WarnOfEtcdFolder)),
-            // No refusal is needed here: opening the store will fail, with a message that names `--adopt-etcd-data`.
+            // Only etcd's data is here. Opening the store will fail, with a message that names `--adopt-etcd-data`.
             (false, false) => Ok(None),
         }
     }
@@ -357,7 +359,7 @@ impl Start<'_> {
     fn member(&self) -> Result<StartStep, StartRefusal> {
         let member = self.flags.member.ok_or(StartRefusal::InvalidMemberFlags)?;
 
-        // Only a server that would bootstrap a cluster of one waits for calls from an existing cluster. If
+        // Only a server that would bootstrap a cluster of one waits for an existing cluster to connect. If
         // `--initial-cluster` lists other members, the server asks them instead.
         let bootstraps_alone = self.dir.is_new() && !self.flags.must_exist && !member.rejoins && !member.lists_several;
         let awaits_callers = bootstraps_alone && self.is_ahead(StartStep::AwaitCallers);

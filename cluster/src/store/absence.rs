@@ -1,4 +1,4 @@
-//! Lets a leader keep entries that are older than the log's tail, but only while another member lacks them.
+//! Lets a leader keep more of its log than usual, but only while another member lacks those entries.
 
 use super::RaftStore;
 
@@ -12,8 +12,8 @@ impl RaftStore {
     /// has each member's matched index. At most `absence_bytes` of the log are kept for such members.
     pub(crate) fn limit_for_absent(&self, confirmed: impl Iterator<Item = u64>) -> u64 {
         let index = self.index();
-        // Ignore the members that already need a snapshot. A matched index of 0 still counts, because it only means
-        // that a new leader has not heard from that member yet.
+        // Ignore the members that are behind the trimmed part of the log: they need a snapshot anyway. Do not ignore a
+        // matched index of 0, which only means that a new leader has not heard from that member yet.
         let slowest = confirmed.filter(|last| *last == 0 || *last >= index.point.index).min();
         let newest = index.slots.back().map_or(0, |slot| slot.upto);
         let too_old = index.slots.partition_point(|slot| newest - slot.upto >= index.absence_bytes);

@@ -1,8 +1,8 @@
 //! Rewrites the log from memory after another program has truncated or overwritten one of its files.
 //!
 //! Until the rewrite, the WAL refuses writes as on a full volume, so the member acknowledges no entries. The new log is
-//! one frame with all that a start needs: the cached entries, the trim point before them, and the hard state. If the
-//! cache does not reach back to the last flushed entry, the member waits for the flush that its keyspace has begun.
+//! one frame with all that a restart needs: the cached entries, the index up to which the log is trimmed, and the hard
+//! state. If an entry is neither cached nor flushed to the database file, the rewrite waits until it is flushed.
 
 use storage::Error;
 

@@ -1,7 +1,7 @@
-//! A member's copy of the log: the records on the disk, and an index of the entries in memory.
+//! A member's copy of the Raft log: the records on the disk, and `LogIndex`, an in-memory directory of the entries.
 //!
-//! Only `LogIndex::learn` changes the index's list of entries, after an fsync and at a start. One thread writes at a
-//! time: the writer thread if the node has scheduled a write for it (`queue.rs`), or else the caller.
+//! Only `LogIndex::learn` changes that list of entries, after an fsync and while the log is opened. One thread writes
+//! at a time: the writer thread if `RaftNode` has scheduled a write for it (`queue.rs`), or else the caller.
 
 mod absence;
 mod cut;
@@ -29,8 +29,8 @@ use crate::encoding::encode;
 use crate::records::{HardRecord, LOCATION, LogEntry, LogPoint, RaftRecord, RecordLog, Reserve, WrittenFrame};
 use crate::table::MemberTable;
 
-/// The newest entries stay in memory up to this weight (see `ENTRY_BYTES`). The limit is tiny in tests, so that they
-/// exercise the reads from the disk.
+/// The size of the cache of the newest entries, each counted as its content plus `ENTRY_BYTES`. The limit is tiny in
+/// tests, so that they exercise the reads from the disk.
 const CACHED_BYTES: u64 = if cfg!(test) { 3 * ENTRY_BYTES } else { 16 << 20 };
 /// An entry's *weight* is its content plus this many bytes, because it may occupy a physical sector by itself.
 const ENTRY_BYTES: u64 = 4096;
@@ -61,7 +61,7 @@ struct LogIndex {
     hard: HardRecord,
     /// The commit index on the disk. The one in `hard` may be higher.
     stored_commit: u64,
-    /// The last index of each term in the trimmed part of the log, as far as this process has seen that part.
+    /// The last index of each term in the trimmed part of the log. Terms whose files were gone at `open` are missing.
     trimmed_terms: TermEnds,
     slots: VecDeque<EntrySlot>,
     queue: Queue,
@@ -75,19 +75,19 @@ struct LogIndex {
     /// The index of the last entry that has been flushed to the database file.
     flushed: u64,
     disk_bytes: u64,
-    /// The most weight of entries that a leader keeps for members that lack them.
+    /// The most bytes of entries, counted by `weight`, that a leader keeps for members that lack them.
     absence_bytes: u64,
-    /// The highest log index that was passed to `erase`. The entries below it are to be erased from the disk.
+    /// The highest log index that was passed to `erase`. No file may keep the bytes of an entry below it.
     erased_below: Position,
-    /// The WAL position from which on the files have never contained an entry below `erased_below`. Earlier frames are
-    /// trimmed even if they belong to the log's tail.
+    /// The WAL position of the first file that has never contained an entry below `erased_below`. Earlier frames are
+    /// trimmed even if they hold the newest entries, which `trim` would keep.
     first_clean_frame: Position,
     /// The error of a failed read of entries that raft asked for. It stops the member, because raft would retry for
     /// ever.
     failure: Option<Error>,
     is_out_of_space: bool,
-    /// True while a resync needs a snapshot: `open` has found the mark of `mark_outvoted`, and no snapshot has arrived
-    /// since.
+    /// True while the database file must be replaced by a snapshot: `open` has found the record that `mark_outvoted`
+    /// writes, and no snapshot has arrived since.
     awaits_state: bool,
 }
 
@@ -125,7 +125,7 @@ impl LogIndex {
                 self.hard = HardRecord { commit: hard.commit.max(self.hard.commit), ..hard };
                 self.stored_commit = hard.commit;
             }
-            // Only `open` evaluates this record, which marks a resync. So it takes effect at the next start.
+            // Only `open` evaluates this record, so the demand for a snapshot takes effect at the next start.
             RaftRecord::Outvoted(_) => {}
             RaftRecord::Entry(entry) => {
                 if self.slots.back().is_some_and(|last| last.index >= entry.index) {
@@ -147,9 +147,9 @@ impl LogIndex {
                     self.forget_from(0);
                     self.hard.commit = 0;
                 }
-                // Reset `trimmed_terms` if the log is replaced, or if the entries after the previous trim point are
-                // missing, because that list must have no gap. They are missing when a start replays a point whose
-                // entries were in deleted files.
+                // `trimmed_terms` must have no gap, so reset it if the log is replaced, or if the entries after the
+                // previous trim are missing. They are missing when `open` replays a trim whose files are already
+                // deleted.
                 if self.slots.front().map_or(point.index, |first| first.index - 1) != self.point.index || !keeps_rest {
                     self.trimmed_terms = TermEnds::default();
                 }
@@ -249,14 +249,15 @@ impl RaftStore {
     /// Bootstraps a cluster with the members in `table`. The Raft log begins after `index`, the last WAL position that
     /// the members' data already contains.
     pub fn found(&self, Position(index): Position, table: MemberTable) -> Result<(), Error> {
-        // `starts` counts this member's starts, and must not be below the generation that this directory had as a
-        // single node. Each increment of that generation wrote a frame, so `index` is high enough.
+        // The generation in this member's frames derives from `starts`, and a frame of an older generation has no
+        // effect. So `starts` must not be below the generation that this directory had as a single node. Each increment
+        // of that generation wrote a frame, so `index` is high enough.
         let hard = HardRecord { term: FIRST_TERM, vote: 0, commit: index, starts: index };
         self.write_when_space(vec![RaftRecord::Point(LogPoint { index, term: index.min(1), table }, false)], hard)
     }
 
-    /// Raises the stored term to at least `term`, on a member that has never run. It is for a cluster whose clients
-    /// have already seen the terms of another log, and must not see the term decrease.
+    /// Raises the stored term to at least `term`, on a member that has never run. It is for a cluster migrated from
+    /// etcd, whose clients have seen etcd's terms and must not see the term decrease.
     pub fn raise_first_term(&self, term: u64) -> Result<(), Error> {
         let hard = self.hard();
         self.write_when_space(Vec::new(), HardRecord { term: hard.term.max(term), ..hard })
@@ -275,9 +276,9 @@ impl RaftStore {
     }
 
     /// True if this member may install a snapshot that ends at `point`. A snapshot behind this log's commit index is
-    /// refused, because this log may be the only one that knows of that commit. There is one exception: the member has
-    /// no database file that the log continues, and the log contains `point`. `flushed` is the position of the database
-    /// file, if there is one.
+    /// refused, because this log may be the only one that knows of that commit. It is accepted, though, if the log
+    /// contains `point` and the database file is missing or too old to catch up from the log. `flushed` is the position
+    /// of the database file, if there is one.
     pub(crate) fn gains_from(&self, point: &LogPoint, flushed: Option<Position>) -> bool {
         let has_state = flushed.is_some_and(|flushed| flushed >= self.trimmed());
         let own = self.last_committed(Position(0));
@@ -316,7 +317,7 @@ impl RaftStore {
         self.force_alone_at(id, &[])
     }
 
-    /// Like `force_alone`. The member gets `peer_urls` if it was removed, and so has no peer URLs in the table.
+    /// Like `force_alone`. If `id` had been removed from the cluster, it is added again with `peer_urls`.
     pub fn force_alone_at(&self, id: MemberId, peer_urls: &[String]) -> Result<Position, Error> {
         let hard = self.hard();
         let index = self.index().last() + 1;
@@ -454,17 +455,17 @@ impl RaftStore {
         records.erase(frame_position)
     }
 
-    /// Queues a trim of the entries in the files that are to be erased, once all of them are flushed and none lies
-    /// above `upto`.
+    /// Queues a trim of the entries in the files that `erase` has marked for deletion, once all those entries are
+    /// flushed and none lies above `upto`.
     pub(crate) fn drop_erased(&self, upto: u64) {
         let mut index = self.index();
         let first_clean_frame = index.first_clean_frame;
         index.forget_before(first_clean_frame, upto);
     }
 
-    /// Queues a trim of the oversized WAL segments that a past write load has left, unless they contain entries above
-    /// `upto`. So an idle member keeps no file that is mostly empty. Does nothing if the writer thread has locked the
-    /// files; a later call then queues the trim.
+    /// Queues a trim of the extra-large WAL segments that were created under a past write load, unless they contain
+    /// entries above `upto`. So an idle member keeps no file that is mostly empty. Does nothing if the writer thread
+    /// has locked the files; a later call then queues the trim.
     pub(crate) fn shorten_at_rest(&self, upto: u64) {
         let Some(records) = self.records.try_lock() else { return };
         let awaits_write = records.log.awaits_shortening();

@@ -47,8 +47,8 @@ impl RaftStore {
     }
 
     /// Checks whether the write that failed with `NoSpace` would fit now, without repeating that write. If it would,
-    /// persists the commit index, so that raft can restart from the files, and returns true. False means still no
-    /// space.
+    /// persists the commit index and returns true; the caller then rebuilds raft's state from this store. False means
+    /// still no space.
     pub(crate) fn try_refused_write(&self) -> Result<bool, Error> {
         self.shed()?;
         let space = self.records().make_space_for_refused();
@@ -58,8 +58,8 @@ impl RaftStore {
         }
     }
 
-    /// Frees the WAL files whose entries are all flushed, and also deletes the spare files that the WAL keeps for
-    /// reuse.
+    /// Makes space on the volume for the database file. Frees the WAL files whose entries are all flushed, and also
+    /// deletes the spare files that the WAL keeps for reuse.
     pub(crate) fn shed_for_others(&self) -> Result<(), Error> {
         self.shed()?;
         let mut records = self.records();
@@ -78,7 +78,7 @@ impl RaftStore {
             let last = index.flushed.min(index.hard.commit);
             (last, index.slot(last + 1).map(|slot| slot.frame_position))
         };
-        // The WAL's reserved space holds only one `Point` record, so write the record only if the trim frees a file.
+        // On a full disk, only one `Point` record fits (`RESERVE_BYTES`), so write it only if the trim frees a file.
         let frees_a_file = self.records().has_file_before(needed);
         if let Some(point) = self.point_at(Position(last)).filter(|_| frees_a_file) {
             match self.write(vec![RaftRecord::Point(point, true)], self.hard(), Reserve::Used) {

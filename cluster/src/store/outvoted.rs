@@ -12,13 +12,14 @@ impl RaftStore {
         self.write(vec![RaftRecord::Outvoted(true)], self.hard(), Reserve::Used)
     }
 
-    /// True if the member has begun a resync, and has fetched no snapshot since. Meanwhile `trimmed` returns
-    /// `u64::MAX`, so that every database file counts as too old for the log, and `committed` returns zero.
+    /// True if `open` has found the record of `mark_outvoted`, and no snapshot has arrived since. Meanwhile `trimmed`
+    /// returns `u64::MAX`, so that every database file counts as too old for the log, and `committed` returns zero.
     pub fn awaits_state(&self) -> bool {
         self.index().awaits_state
     }
 
-    /// Cancels a resync and trusts the database file again, for a member that is the last one left.
+    /// Undoes `mark_outvoted` and trusts the database file again. `--force-new-cluster` needs this, because no other
+    /// member is left to send a snapshot.
     pub fn reclaim(&self) -> Result<(), Error> {
         if self.awaits_state() {
             self.write_when_space(vec![RaftRecord::Outvoted(false)], self.hard())?;

@@ -1,11 +1,11 @@
 //! The queue of the log's writer thread: entries that extend the log, trims, and the freeing of files.
 //!
-//! The node schedules one WAL write at a time (an `Order`). The writer thread executes it, and touches only the files.
-//! The node then applies the result to the index. So the index changes only under the node's lock, never between two
-//! reads by raft.
+//! `RaftNode` schedules one WAL write at a time (an `Order`). The writer thread executes it, and touches only the
+//! files. `RaftNode` then applies the result to the in-memory `LogIndex`. So `LogIndex` changes only while `RaftNode`
+//! is locked, never between two reads by raft.
 //!
-//! A scheduled write repeats the stored term and vote. Every other write first waits for it to finish, so that it
-//! cannot overwrite a newer term or vote.
+//! A scheduled write contains the term and vote from the time when it was scheduled. Every other write first waits for
+//! it to finish, so that those old values cannot overwrite a newer term or vote.
 
 use std::collections::VecDeque;
 
@@ -164,8 +164,8 @@ impl RaftStore {
         Ok(Outcome { written, has_more_to_free, disk_bytes: records.log.size_bytes() })
     }
 
-    /// Applies the result of the scheduled write to the index, if the write has finished. Does not wait for a running
-    /// write, because the writer thread sends `NodeInput::Written` again when it is done.
+    /// Applies the result of the scheduled write to `LogIndex`, if the write has finished. Does not wait for a running
+    /// write: when that ends, the writer thread sends `NodeInput::Written`, which calls this method again.
     pub(crate) fn learn_written(&self) -> Result<(), Error> {
         self.write.try_lock().map_or(Ok(()), |mut write| self.learn(&mut write))
     }

@@ -3,7 +3,8 @@
 //! When raft asks for such entries, the store records a pending read (an *order*). An [`OldEntryReader`] executes it
 //! without the lock of the log, so a slow disk delays neither a heartbeat nor a write.
 //!
-//! The cache has the newest 16 MiB of the log. About 40 MiB of older entries may wait here, outside the memory budget.
+//! The cache has the newest 16 MiB of the log. In addition, about 40 MiB of loaded older entries may wait in
+//! `ReadAhead` until raft sends them. The server's memory budget does not count them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,9 +15,9 @@ use storage::{Error, Position};
 use super::{CACHED_BYTES, FRAME_BYTES, LogIndex, RaftStore, weight};
 use crate::records::{LOCATION, LogEntry, RaftRecord, decode_frame};
 
-/// One background read loads at least this weight of entries, if the log has that many.
+/// One background read loads at least this many bytes of entries, counted by `weight`, if the log has that many.
 const BATCH_BYTES: u64 = FRAME_BYTES;
-/// If the loaded but unsent entries exceed this weight, they are all dropped before the next batch is added.
+/// If the loaded but unsent entries exceed this many bytes, they are all dropped before the next batch is added.
 const WAITING_BYTES_MAX: u64 = 2 * CACHED_BYTES;
 /// The most WAL cursors that stay open. Each serves one follower that catches up, so that its next read needs no
 /// search.

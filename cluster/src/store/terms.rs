@@ -1,7 +1,7 @@
 //! Lists the last committed index of each term, in the log and in the part of it that this process has trimmed.
 //!
-//! A term has only one leader. So another member's list reveals whether a quorum has gone on without an entry that is
-//! committed on this member.
+//! A term has only one leader, so a term and an index identify an entry. Another member's list therefore shows whether
+//! its log lacks an entry that is committed on this member, which means that the two logs have diverged.
 
 use std::collections::BTreeMap;
 
@@ -44,8 +44,8 @@ impl TermEnds {
         }
     }
 
-    /// True if the log that this list describes has reached a later term, and lacks the entry `own` of the local log.
-    /// Returns false if `own` is older than the terms in the list, because the list cannot tell then.
+    /// True if the log that this list describes has reached a term after `own.term`, but lacks `own`, an entry of the
+    /// local log. Returns false if the list cannot tell, because the terms around `own` are too old to be listed.
     pub(crate) fn exclude(&self, own: &LogPoint) -> bool {
         let Some((_, later_end)) = self.ends.range(own.term + 1..).next() else { return false };
         let earlier = self.ends.range(..=own.term).next_back();

@@ -6,15 +6,15 @@
 
 /// Kept history is dropped from one key or folder alone only if it has at least `1 / BUSY_SHARE` of all kept history.
 const BUSY_SHARE: u64 = 16;
-/// The number of gaps from which evictions get coarser. Each eviction leaves a gap: a key range whose kept history
-/// begins later than that of the other keys. A flush compares each key with every gap, so gaps must stay few. From this
-/// many gaps on, only ranges with at least `1 / WIDE_SHARE` of the bytes are evicted, and their gap replaces the gaps
-/// inside them. From twice as many on, all keys lose kept history alike.
+/// Limits the number of *gaps*. An eviction drops the oldest kept history of one key range, and the store records that
+/// range as a gap. A flush compares each key with every gap, so gaps must stay few. From this many gaps on, only ranges
+/// with at least `1 / WIDE_SHARE` of the bytes are evicted, and their gap replaces the gaps inside them. From twice as
+/// many on, all keys lose kept history alike.
 const EVICTED_GAPS_MANY: usize = 32;
 const WIDE_SHARE: u64 = 2;
 /// One step drops at most `1 / STEP_SHARE` of a range's kept history. After that, another range may be the busiest.
 const STEP_SHARE: u64 = 4;
-/// A group of small keys is narrowed to a longer prefix if that leaves out at most `1 / OUTSIDE_SHARE` of its bytes.
+/// `NameGroup::narrowed` lengthens a prefix as long as that excludes at most `1 / OUTSIDE_SHARE` of the group's bytes.
 const OUTSIDE_SHARE: u64 = 8;
 
 /// The size of the kept history of one key, or of all keys with a common prefix.
@@ -35,14 +35,14 @@ pub struct BusyRange {
     pub name: Vec<u8>,
     /// True if `name` is one key, false if it is a prefix.
     pub is_whole_key: bool,
-    /// The bytes that the range loses in one step, provided that the other ranges can free the remainder.
+    /// The usual limit on the bytes that the range loses in one step: a quarter of its kept history. See `loss`.
     pub step_bytes: u64,
 }
 
 impl BusyRange {
     /// Returns how many bytes of kept history to drop from this range, if `wanted` of `all` bytes must be dropped in
-    /// total. That is normally at most `step_bytes`. If the other ranges are too small to free the remainder, this
-    /// range loses the difference at once, because each further step would have to count the kept history again.
+    /// total. That is normally at most `step_bytes`. It is more if even all the other ranges could not free the rest of
+    /// `wanted`. One large step then replaces several, each of which would count the kept history again.
     pub fn loss(&self, wanted: u64, all: u64) -> u64 {
         let of_others = all.saturating_sub(self.step_bytes * STEP_SHARE);
         wanted.min(self.step_bytes).max(wanted.saturating_sub(of_others))
@@ -59,7 +59,7 @@ pub fn busiest(names: Vec<NamedBytes<'_>>, evicted_gaps: usize) -> BusyRange {
 }
 
 /// Descends the folders, each time into the largest range that has at least `1 / share` of all bytes. The result is a
-/// key, the common prefix of many small names, or a folder in which no range is that large.
+/// key, the common prefix of keys that reach that share only together, or a folder in which no range reaches it.
 fn busiest_above(mut names: Vec<NamedBytes<'_>>, share: u64) -> BusyRange {
     names.sort_unstable_by_key(|named| named.name);
     let mut folder = NameGroup { prefix: &[], names: &names };

@@ -10,7 +10,8 @@ pub use busiest_range::{BusyRange, NamedBytes, busiest};
 pub use rule::{Demand, KeptHistoryRule, Shortfall, age_step, default_limit};
 pub use version_rule::{Fate, VersionRule};
 
-/// The two kinds of old versions, in the order in which they are dropped. Dropping `Deleted` also drops `Replaced`.
+/// The two kinds of old versions, in the order in which they are dropped. Dropping a key range's `Deleted` versions
+/// below a revision also drops its `Replaced` versions below that revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OldVersions {
     /// Versions that a put has replaced.
@@ -60,7 +61,7 @@ pub enum LossCause {
     Limit,
     /// A write was waiting for space, and dropping kept history freed it.
     WaitingWrite,
-    /// A client's compaction erased the kept history below its revision. An apiserver's routine compaction does not.
+    /// A compaction that no apiserver had announced, such as `etcdctl compact`, erased the kept history below it.
     Compaction,
     /// The store tracked too many key ranges whose kept history was dropped, so it merged two of them into the range of
     /// their common prefix. The other keys with that prefix lost their kept history too.

@@ -3,11 +3,11 @@
 //! Kept history is dropped only if it exceeds its own limit, or if that lets a waiting write proceed. Replaced versions
 //! are dropped first, then the last versions of deleted keys. Each kind has a reserve that is not dropped.
 //!
-//! The reserve is `min(32 MiB, data limit ÷ 64, kept history's limit ÷ 8)`. A revision is dropped whole, so one large
-//! deletion can reach into the reserve.
+//! The reserve is `min(32 MiB, data limit ÷ 64, kept history's limit ÷ 8)`. A revision is dropped whole, so dropping
+//! one that deleted many keys can leave less than the reserve.
 //!
-//! The last versions of deleted pods could crowd out all replaced versions. So enforcing kept history's limit never
-//! reduces the replaced versions below 12.5 % of that limit. Only a put that waits for space can reduce them further.
+//! Because replaced versions are dropped first, deleted pods could fill all of kept history's limit. So enforcing that
+//! limit leaves 12.5 % of it to replaced versions. Only a put that waits for space can reduce them further.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use super::{KeptBytes, LossCause, OldVersions};
 
 /// By default, kept history may use `1 / LIMIT_SHARE` of the data limit.
 const LIMIT_SHARE: u64 = 8;
-/// With compression, kept history may by default use more, as long as `1 / FREE_SHARE` of the data limit stays free.
+/// With compression, the default limit is larger if there is room: kept history may use all of the data limit that the
+/// current values leave, except for `1 / FREE_SHARE` of the data limit, which stays free.
 const FREE_SHARE: u64 = 4;
 /// Expired kept history is dropped this many times per retention period. `AGE_STEP_MIN` and `AGE_STEP_MAX` bound the
 /// interval.
@@ -26,12 +27,12 @@ const AGE_STEP_MAX: Duration = Duration::from_secs(300);
 /// `RESERVE_BYTES_MAX`.
 const RESERVE_SHARE: u64 = 64;
 const RESERVE_BYTES_MAX: u64 = 32 << 20;
-/// Enforcing kept history's limit leaves the replaced versions `1 / REPLACED_SHARE` of that limit, and drops deleted
-/// keys instead. Under Kubernetes, most kept history is deleted pods. Without this share, no old version would remain
-/// to compare a changed object with.
+/// Once the replaced versions are down to `1 / REPLACED_SHARE` of kept history's limit, enforcing that limit drops the
+/// history of deleted keys instead. Under Kubernetes, most kept history is deleted pods. Without this share, they would
+/// displace the earlier versions of all objects that still exist.
 const REPLACED_SHARE: u64 = 8;
-/// Dropping replaced versions to enforce kept history's limit frees up to `1 / SLACK_SHARE` of that limit in addition,
-/// because each drop costs a commit. `SLACK_SHARE_OF_DELETIONS` is the same for deleted keys.
+/// When kept history exceeds its limit, replaced versions are dropped until it is up to `1 / SLACK_SHARE` below that
+/// limit. So drops stay rare; each costs a database commit. `SLACK_SHARE_OF_DELETIONS` is the same for deleted keys.
 const SLACK_SHARE: u64 = 8;
 const SLACK_SHARE_OF_DELETIONS: u64 = 32;
 

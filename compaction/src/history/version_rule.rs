@@ -1,4 +1,4 @@
-//! The rule that decides what a compaction keeps of each old version. A server gives one to its store.
+//! The rule that decides what a compaction keeps of each old version. The server implements it, and the store calls it.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ pub enum Fate {
 }
 
 /// Decides whether a compacted version stays as kept history. The answer must depend only on the arguments, because
-/// reads of kept history and the sweep both ask the rule, and must agree.
+/// reads of kept history and the sweep, which deletes compacted versions, both ask the rule and must agree.
 pub trait VersionRule: Debug + Send + Sync {
     /// Identifies the rule. Rules that decide differently have different ids, and no id is 0. When the id changes, the
     /// sweep reads all kept history again.
@@ -27,7 +27,7 @@ pub trait VersionRule: Debug + Send + Sync {
     fn earlier(&self, id: u64) -> Arc<dyn VersionRule>;
 
     /// Decides what stays of a compacted put of `value` to `key`. `is_encrypted_later` is true if a later version of
-    /// `key` is encrypted.
+    /// `key` is encrypted, so that the rule can remove a plaintext value from before the encryption.
     fn fate(&self, key: &[u8], value: &[u8], is_encrypted_later: bool) -> Fate;
 
     /// True if `value` is encrypted.
