@@ -1,7 +1,7 @@
 //! The order of the steps by which a full store frees space. For `storage`; no stable API.
 //!
-//! The size of unflushed changes is only an estimate, so it can make a put wait, but never fail. A put is refused only
-//! by the exact size of the flushed data.
+//! The size of unflushed changes is only an estimate. A put may have to wait because of that estimate, but it is
+//! refused only if the exact size of the flushed data leaves no space for it.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use storage_types::Revision;
 
 use crate::history::{KeptHistoryRule, Shortfall};
 
-/// An early compaction frees at least `1 / GAIN_SHARE_MIN` of the data limit.
+/// An early compaction, one before the retention has ended, frees at least `1 / GAIN_SHARE_MIN` of the data limit.
 const GAIN_SHARE_MIN: u64 = 256;
 
 /// If a put lacks space only by the estimate for unflushed changes, and that estimate exceeds `1 / FLUSHED_SHARE` of
-/// `Deficit::slack`, the store flushes instead of dropping kept history.
+/// `Deficit::slack`, the store flushes instead of dropping kept history (compacted versions that are still stored).
 const FLUSHED_SHARE: u64 = 4;
-/// How long puts wait for a list, a watch or a backup that still needs the revisions to be compacted.
+/// How long puts wait for a list, a watch or a backup that still reads revisions that an early compaction would drop.
 const READER_GRACE: Duration = Duration::from_secs(3);
 
 /// The steps that free space, in their order.
@@ -23,9 +23,9 @@ const READER_GRACE: Duration = Duration::from_secs(3);
 pub enum Remedy {
     /// Flushes the memtable, which makes its estimated size exact, and lets the sweep reach the latest compaction.
     Flush,
-    /// Deletes compacted versions, and counts those that stay as kept history.
+    /// Deletes compacted versions, except those that stay stored for `history` and `undo`, the *kept history*.
     Sweep,
-    /// Drops kept history, at most down to its reserves.
+    /// Drops kept history, but not its *reserves*: the minimum amounts of it that even a full store keeps.
     DropKeptHistory,
     /// Compacts revisions before their retention has ended.
     Compact,
@@ -44,7 +44,7 @@ pub struct Deficit {
     pub limit: u64,
     /// The flush or sweep that must still run before an earlier compaction frees its space; `None` if there is none.
     pub pending: Option<Remedy>,
-    /// The size and the reserves of the kept history, which tell how much of it can be dropped.
+    /// The size of the kept history and its reserves (the minimum that stays), which tell how much can be dropped.
     pub history: KeptHistoryRule,
     /// The most that an early compaction may free; 0 if there is no compactor.
     pub compactable: u64,
@@ -76,10 +76,10 @@ impl Deficit {
         (self.remedy() == Some(Remedy::DropKeptHistory)).then_some(Shortfall { lacking, slack: self.slack })
     }
 
-    /// Returns the bytes that an early compaction must free for the put. They include the unfilled part of kept
-    /// history's reserves, because compacted versions fill that part before they free any space. The result is at least
-    /// `1 / GAIN_SHARE_MIN` of `limit`, or the store would compact again and again for tiny gains, each time taking
-    /// revisions from its clients.
+    /// Returns the bytes that an early compaction must free for the put. If kept history is smaller than its reserves
+    /// (the minimum that is never dropped), compacted versions first fill that gap and free nothing, so the gap is
+    /// added. The result is at least `1 / GAIN_SHARE_MIN` of `limit`. Otherwise the store would compact again and again
+    /// for tiny gains, each time taking revisions from its clients.
     pub fn gain_needed(&self) -> u64 {
         let lacking = self.counted().saturating_sub(self.history.yieldable());
         lacking.saturating_add(self.history.unfilled_reserves()).max(self.limit / GAIN_SHARE_MIN).max(1)
@@ -97,7 +97,8 @@ pub struct EarlyTarget {
     pub needed: Revision,
     /// The lowest revision that frees `Deficit::slack` in addition.
     pub wanted: Revision,
-    /// The newest revision that is old enough, by [`SparedRevisions`](crate::SparedRevisions).
+    /// The newest revision that is at least a second old. [`SparedRevisions`](crate::SparedRevisions) protects the
+    /// rest.
     pub aged: Revision,
 }
 

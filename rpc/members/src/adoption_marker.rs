@@ -1,6 +1,6 @@
-//! The marker file that a member writes when it migrates etcd's data directory in place, together with other members.
+//! The marker file that each member writes when several members of an etcd cluster migrate their directories in place.
 //!
-//! Line 1 has the term and the index of etcd's last entry. Line 2 has etcd's members in JSON; 0.3.0 did not write it.
+//! Line 1 has the term and index of etcd's last entry. Line 2 has etcd's members in JSON; release 0.3.0 omitted it.
 
 use std::path::Path;
 
@@ -49,8 +49,8 @@ impl Node {
     /// Returns the members for `MemberList`. A member that has not started since the migration is listed with the name
     /// and client URLs that it had in etcd, which the marker file keeps.
     ///
-    /// The replicated table cannot store that name and those URLs, because a `Publication` in it also binds the member
-    /// to one data directory.
+    /// The replicated table of members cannot store that name and those URLs. It stores them only in a `Publication`,
+    /// which also binds the member to the id of one data directory.
     pub async fn listed_table(&self) -> MemberTable {
         let mut table = self.table();
         if let Node::Member(member) = self

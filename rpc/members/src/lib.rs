@@ -9,18 +9,20 @@
 //! | [`start`] | the steps of a start; `--rejoin` |
 //! | `running` | a single node or a member that serves: its calls, its answers to peers, its background tasks |
 //! | [`transport`] | dialling, the peer listener, the links for Raft's messages |
-//! | [`protocol`] | the questions and answers between members |
+//! | [`protocol`] | the requests (*questions*) and answers between members |
 //!
 //! # Faults and remedies
 //!
 //! These remedies keep one member's fault from harming the cluster. `docs/design/replication.md` describes their
-//! behaviour. Before a remedy admits, stops or overwrites a member, `cluster::guards` checks identity, kept copies and
-//! quorum.
+//! behaviour. Before a remedy admits, stops or overwrites a member, `cluster::guards` checks that it is the intended
+//! member, that the last copy of a write is kept, and that the others form a quorum without it.
 //!
-//! - **A write outlives its caller.** The member drops the command, or proposes a *fence* if the command is in flight.
-//!   `apply` skips every copy of the frame after the fence (`engine/commit/planner/window.rs` in `storage`).
-//! - **States differ.** The members compare *fingerprints*, short summaries of their states after one frame, and
-//!   samples of their keys. The outvoted member resyncs (`running/state_comparison.rs`, `cluster::guards::verdict`).
+//! - **A write is still pending after its client has given up.** The member drops the write. If it is already proposed,
+//!   the member proposes a *fence*, an empty Raft entry. `apply` skips any copy of the write that follows the fence in
+//!   the log (`engine/commit/planner/in_flight.rs` in `storage`).
+//! - **States differ.** The members compare *fingerprints*, short summaries of their states at one log index, and
+//!   samples of their keys. A member that differs from a quorum replaces its data with another member's snapshot
+//!   (`running/state_comparison.rs`, `cluster::guards::verdict`).
 //! - **A disk was rolled back.** A candidate waits for the answers of all voters, for up to half an election timeout. A
 //!   member whose log is lost or contradicted never votes again (`node/votes.rs` and `node/divergence.rs` in
 //!   `cluster`).
@@ -29,7 +31,7 @@
 //! - **The leader's link passes heartbeats, but no writes.** The leader resigns, and abstains from the next election
 //!   (`node/resignation.rs` in `cluster`).
 //! - **A clock is wrong.** Members use the median of their clocks (`transport/cluster_clock.rs`).
-//! - **An empty directory has a member's address.** The new server gives way to the cluster that calls it
+//! - **A server starts with an empty directory at a member's address.** It stops when that member's cluster contacts it
 //!   (`running/displacement.rs`).
 //! - **A database file is corrupt.** The member restarts, and fetches a snapshot under the same id
 //!   (`start/restart_order.rs`). If it can still serve, it first waits for the leader, which permits one member at a
@@ -38,9 +40,9 @@
 //!   restart. The new process then fetches the snapshot (`start/bootstrap/fetch.rs`).
 //! - **A directory or its WAL is lost.** With `--rejoin`, the leader swaps the member for a learner with a new id
 //!   (`start/rejoin/`).
-//! - **A member cannot log, or lags behind a quorum.** It stalls, which ends its open watches. While another member
-//!   serves, it also transfers the leadership, and refuses calls that need the log. `cluster::guards::health` decides,
-//!   and `running/health.rs` acts.
+//! - **A member cannot write its log, or lags behind a quorum.** It *stalls*: it takes itself out of service, and ends
+//!   its open watches. While another member serves, it also transfers the leadership, and refuses calls that need the
+//!   log. `cluster::guards::health` decides, and `running/health.rs` acts.
 
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 

@@ -1,8 +1,8 @@
 //! The ids of members that `--rejoin` and `resize` add.
 //!
-//! The table of members has no field for "promote this learner", and older releases could not read a new one. So the id
-//! is the flag: the lower half of a *marked* id is a hash of its upper half. One random id in four billion is marked
-//! too.
+//! The table of members has no field for "promote this learner", and older releases could not read a new field. So the
+//! id is the flag: the lower half of a *marked* id is a hash of its upper half. One random id in four billion is marked
+//! by chance, and a learner with such an id is promoted too.
 
 use cluster::MemberTable;
 use storage::MemberId;
@@ -43,7 +43,8 @@ pub(super) fn marked(number: u64) -> MemberId {
 pub(super) struct IdSeed(pub(super) u64);
 
 impl IdSeed {
-    /// Derives the directory's member id. It skips removed ids, and ids under which a copy of the directory has run.
+    /// Derives the directory's member id. Skips ids that `table` lists as removed, or as members that have started: a
+    /// copy of this directory has the same seed, and may have run under them.
     pub(super) fn id(self, role: Role, table: &MemberTable) -> MemberId {
         let numbers = (0_u64..).map(|turn| short_hash([self.0, turn].map(u64::to_be_bytes).as_flattened()));
         let mut ids = numbers.map(|number| match role {

@@ -20,7 +20,7 @@ pub struct NodeFlags {
     /// `--initial-cluster-state=existing`: never create an empty store, because an empty directory may be a volume that
     /// is not mounted.
     pub must_exist: bool,
-    /// `--force-new-cluster`, which a single node obeys even if `member` is invalid.
+    /// `--force-new-cluster`. A single node obeys it even if the field `member` holds an error.
     pub forces: bool,
     /// True if a flag gives this server's peer URLs.
     pub has_peer_urls: bool,
@@ -65,7 +65,8 @@ pub struct MemberSettings {
     /// The cluster id, member id and table of members for a new directory, once the start has found them.
     pub member_entry: Option<MemberEntry>,
     pub force_new_cluster: bool,
-    /// The error message that refuses to bootstrap an empty cluster; `None` until the start finds a reason to refuse.
+    /// Why this server must not bootstrap an empty cluster: its backup or its directory shows an earlier store. `None`
+    /// until the start has found such a sign.
     pub bootstrap_refusal: Option<String>,
     pub listen: Vec<Endpoint>,
     pub tls: Option<TlsSettings>,
@@ -164,7 +165,7 @@ pub struct MemberEntry {
 }
 
 impl MemberEntry {
-    /// True if the table has never changed. It then lists the initial members, whose log begins empty.
+    /// True if the table of members has never changed. It then lists the initial members, which start with empty logs.
     pub(crate) fn is_in_new_cluster(&self) -> bool {
         self.table.edition == 0
     }

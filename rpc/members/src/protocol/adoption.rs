@@ -22,7 +22,7 @@ pub struct EtcdStanding {
     /// Describes a defect of this member's etcd data; `None` if there is none. A member with a defect supplies the
     /// migrated state only if no other member can.
     pub flaw: Option<String>,
-    /// The members that have answered its last round of questions.
+    /// The members that answered when this member last asked all of them for the state of their migration.
     pub reached: BTreeSet<MemberId>,
 }
 

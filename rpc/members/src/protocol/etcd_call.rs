@@ -1,4 +1,4 @@
-//! Parses the call of a running etcd, which dials each of its members ten times a second until it gets a stream.
+//! Parses the Raft stream request of a running etcd, which dials each peer ten times a second until it gets a stream.
 
 use http::HeaderMap;
 use storage::MemberId;
@@ -8,7 +8,7 @@ use super::PeerGreeting;
 /// The paths of etcd's Raft streams.
 pub(crate) const STREAM_PATHS: &str = "/raft/stream/{*stream}";
 
-/// Builds a greeting from the cluster id, member ids and peer URLs in the headers of etcd's stream request. Returns
+/// Identifies the sender of etcd's stream request by the cluster id, member ids and peer URLs in its headers. Returns
 /// `None` if an id is missing or malformed.
 pub(crate) fn greeting(headers: &HeaderMap) -> Option<PeerGreeting> {
     let text = |name: &str| headers.get(name)?.to_str().ok();

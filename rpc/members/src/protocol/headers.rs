@@ -1,4 +1,4 @@
-//! The fields of a greeting that travel in HTTP headers, because the encoding of its packet is fixed.
+//! The fields of `PeerGreeting` that travel in HTTP headers, because its encoding in the request body cannot change.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{PeerGreeting, SMALL_BYTES};
 
-/// The values of these four headers are packets in base64.
+/// Each of these four headers has one value, serialized by `cluster::packet` and then encoded in base64.
 const INCARNATION: &str = "sternpost-incarnation";
 const CLAIM: &str = "sternpost-claim";
 const LEASE_GRACE: &str = "sternpost-lease-grace";

@@ -1,7 +1,7 @@
-//! The protocol between members: one HTTP/2 request per question, with packets in both bodies.
+//! The protocol between members, over HTTP/2. Both bodies consist of *packets*: bincode values with a length and a CRC.
 //!
-//! A request has a greeting, which identifies the sender and its cluster, and a question, which selects the operation.
-//! Add new questions and answers at the end of their enums.
+//! A request has a *greeting*, which identifies the sender and its cluster, and a *question*, which selects the
+//! operation. Add new questions and answers at the end of their enums, because a variant is encoded as its index.
 
 mod adoption;
 pub(super) mod etcd_call;
@@ -40,7 +40,7 @@ pub(super) const PATH: &str = "/sternpost/member/1";
 /// The content type of all requests and answers. Requiring it keeps web pages from calling a member, because a browser
 /// does not let a page send this type to another origin.
 pub(super) const MEDIA_TYPE: &str = "application/x-sternpost-packets";
-/// The size limits of a packet: `SMALL_BYTES` until the caller has been checked, and `LARGE_BYTES` from a member.
+/// The size limits of a packet: `SMALL_BYTES` until the sender is identified as a member, and `LARGE_BYTES` afterwards.
 pub(super) const SMALL_BYTES: usize = 64 << 10;
 pub(super) const LARGE_BYTES: usize = storage::wal::frame::LARGE_FRAME_LEN_MAX;
 /// A request is ended if its greeting has not arrived after this time.
@@ -51,7 +51,7 @@ pub enum PeerQuestion {
     /// A stream of Raft's messages follows. The receiver answers with keep-alives, and perhaps with a refusal.
     Messages,
     Members,
-    /// Asks for a snapshot: its `LogPoint`, then its chunks. Keep-alives fill each pause.
+    /// Asks for a snapshot: first its Raft metadata (`LogPoint`), then its chunks. Keep-alives fill each pause.
     State,
     Change(MemberId, MemberChange),
     Renew(LeaseId),
@@ -60,18 +60,18 @@ pub enum PeerQuestion {
     Token(String),
     /// Asks for the receiver's `HashKV` hash at this revision.
     Hash(i64),
-    /// Asks the receiver to erase forgotten versions from its files.
+    /// Asks the receiver to erase from its files the bytes of key versions that `forget` or a compaction has dropped.
     Erase,
-    /// Obsolete. The variant stays so that the later questions keep their numbers.
+    /// Obsolete. The variant stays because removing it would change the encoded index of all later variants.
     Probe,
-    /// Sent by a member that the receiver cannot dial. Asks the receiver to stream its Raft messages of this lane in
-    /// the response, as `PeerAnswer::Messages`.
+    /// Sent by a member that the receiver cannot dial. Asks the receiver to use the response in place of the connection
+    /// that `Lane` names, and to stream its Raft messages there as `PeerAnswer::Messages`.
     Collect(Lane),
     /// Asks for hashes of the receiver's state at a log position, to detect a member whose state differs.
     Compare(StateQuestion),
     /// Asks to renew a lease. The receiver checks the caller's permissions itself.
     RenewFor(Caller, LeaseId),
-    /// Simple tokens that the sender has issued or seen in use.
+    /// Shares simple auth tokens that the sender has issued or seen in use. `Caller::Nobody` marks a revoked token.
     Tokens(Vec<(String, Caller)>),
     /// Asks for the size of the receiver's snapshot, so that the sender can check its free space before it fetches one.
     StateBytes,
@@ -81,35 +81,35 @@ pub enum PeerQuestion {
     Adoption,
     /// Asks for a membership change on behalf of a sender that is not a member.
     Rejoin(RejoinQuestion),
-    /// A question about the backup.
+    /// Exchanges the members' backup status, or asks the receiver to upload to the backup now.
     Backup(BackupQuestion),
     /// Obsolete, like `Probe`.
     Traffic,
-    /// Asks for the receiver's condition, which the web UI shows.
+    /// Asks for the receiver's release, revision, size and health, which the web UI shows.
     Condition,
     /// Asks the leader whether the member with this id, the sender, may stop serving clients for a snapshot transfer.
     Leave(MemberId),
     /// Asks for the last committed index of each recent Raft term in the receiver's log.
     Terms,
-    /// Asks for the receiver's statistics of requests and watches, with the rate of conflicts beside each row.
+    /// Asks for the receiver's statistics of requests and watches, including the rates of failed compare-and-swaps.
     TrafficAndConflicts,
     /// The periodic probe, which also measures the round trip. Asks for the receiver's `ProbeReport`, health and
     /// incarnation (the random id of its process).
     Health,
     /// Like `RenewFor`, but the receiver first applies all acknowledged writes, and also returns its revision.
     RenewWithRevision(Caller, LeaseId),
-    /// Like `Applied`. An answer also proves that the receiver's release can apply a bump of the revision.
+    /// Like `Applied`. Only a release that can apply a *bump*, a log entry that raises the revision, answers it.
     MayBump,
-    /// Sent by a member that the receiver cannot dial. Asks the receiver to stream its own questions in the response,
-    /// as `PeerAnswer::Question`.
+    /// Sent by a member that the receiver cannot dial. Asks the receiver to stream the requests that it has for the
+    /// sender in the response, as `PeerAnswer::Question`.
     CollectQuestions,
     /// Delivers the encoded answer to the `PeerAnswer::Question` with this number, which the sender has received
     /// through `CollectQuestions`.
     Reply(u64, Bytes),
     /// Asks for the receiver's `MemberProfile`: its certificates, data limit and shared flags.
     Profile,
-    /// Asks whether the receiver is still bootstrapping: it has no data, and has never had a leader together with
-    /// another member. Any caller may ask.
+    /// Asks whether the receiver is still bootstrapping: it has never had keys, authentication is off, and either it
+    /// was always alone, or it has no leader and its table of members has never changed. Non-members may ask too.
     IsFounding,
 }
 
@@ -135,9 +135,9 @@ pub enum PeerAnswer {
     Seconds(Option<i64>),
     Caller(Option<Caller>),
     Hash(KeysHash),
-    /// Answers `Erase`. Lists the files and folders that may still hold forgotten versions, each with the reason.
+    /// Answers `Erase`. Lists the files and folders that may still hold the dropped key versions, each with the reason.
     Erased(Vec<String>),
-    /// Obsolete. The variant stays so that the later answers keep their numbers.
+    /// Obsolete. The variant stays because removing it would change the encoded index of all later variants.
     Probed(ProbeReport),
     Messages(Vec<PeerMessage>),
     Compared(StateAnswer),
@@ -163,7 +163,7 @@ pub enum PeerAnswer {
     IsFounding(bool),
 }
 
-/// The answer to a probe.
+/// Part of the answer to `PeerQuestion::Health`, the periodic probe between members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ProbeReport {
     /// The wall clock of the answering machine.
@@ -172,7 +172,7 @@ pub struct ProbeReport {
     /// Why the answering member's last probe of the asking member failed; `None` if no probe has failed since the last
     /// success.
     pub(super) cannot_call: Option<String>,
-    /// False if a quorum cannot call the answering member.
+    /// False if a majority of the voters report that they cannot connect to the answering member.
     pub(super) is_callable: bool,
 }
 
@@ -190,7 +190,7 @@ pub struct PeerRequest {
     pub(super) login: Option<Login>,
     /// The request's extensions, in which the listener has stored the sender's address and certificate.
     pub(super) extensions: http::Extensions,
-    /// The packets that follow the question.
+    /// The rest of the request body, after `greeting` and `question`.
     pub(super) rest: PacketStream,
 }
 

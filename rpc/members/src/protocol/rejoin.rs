@@ -1,7 +1,5 @@
-//! The messages that `resize`, and servers without a member entry, exchange with members. Add new questions and answers
-//! at the end of their enums.
-//!
-//! A server without a member entry is one that waits to join a cluster with `--rejoin`.
+//! The messages that members exchange with the command `resize`, and with servers that wait to join with `--rejoin`.
+//! Add new variants at the end of their enums, because a variant is encoded as its index.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +23,7 @@ pub(crate) enum EntryChange {
         old: MemberId,
         new: MemberId,
     },
-    /// Adds a row for a voter that is yet to start at these peer URLs.
+    /// Adds a learner at these peer URLs, for a server that is yet to start. It is promoted once it has caught up.
     Reserve(Vec<String>),
     Remove(MemberId),
 }
@@ -45,7 +43,7 @@ pub enum RejoinAnswer {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ChangedCluster {
     pub(crate) table: MemberTable,
-    /// The size of the snapshot that a new member fetches. Nobody reads it, but 0.9.0 expects it in the packet.
+    /// The size of the snapshot that a new member fetches. It is unused, but release 0.9.0 expects it in the message.
     pub(crate) state_bytes: u64,
 }
 

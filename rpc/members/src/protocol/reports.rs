@@ -1,4 +1,4 @@
-//! What members report to each other: their condition, their state and their backup.
+//! What members report to each other: their health and settings, hashes of their data, and their backup status.
 
 use std::collections::BTreeMap;
 
@@ -29,10 +29,10 @@ pub struct MemberCondition {
     pub trouble: Option<String>,
 }
 
-/// A member's report on its TLS files, data limit and flags. A member of 0.9.0 sends none.
+/// A member's report on its TLS files, data limit and flags. A member that runs release 0.9.0 sends none.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct MemberProfile {
-    /// For each file, the certificate that expires first.
+    /// For each of the member's TLS files, the certificate that expires first.
     pub certificates: Vec<MemberCertificate>,
     /// What is wrong with its TLS files, apart from an expiry.
     pub tls_problems: Vec<String>,
@@ -46,7 +46,7 @@ pub struct MemberProfile {
 pub struct MemberCertificate {
     pub file: String,
     pub subject: String,
-    /// The end of its validity, as text and in seconds since 1970.
+    /// The certificate's expiry time as text. `not_after_seconds` is the same time in seconds since 1970.
     pub not_after: String,
     pub not_after_seconds: u64,
 }
@@ -63,8 +63,8 @@ pub struct Renewal {
 /// Names the part of the replicated state that the members compare in one round of their consistency check.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StateQuestion {
-    /// The log position after which changes are hashed, up to `position`. It is usually the `position` of the previous
-    /// round.
+    /// The changes after this log index, up to the index `position`, are hashed. It is usually the `position` of the
+    /// previous round.
     pub(crate) since: Position,
     pub(crate) position: Position,
     pub(crate) first_key: Key,
@@ -91,6 +91,6 @@ pub enum BackupQuestion {
 pub enum BackupAnswer {
     Report(BackupReport),
     Uploaded(Result<Revision, String>),
-    /// Answers `Report` while the receiver is still starting, and so knows no timeline of the backup.
+    /// Answers `Report` while the receiver has not served clients yet, and does not know which backup it continues.
     Starting,
 }

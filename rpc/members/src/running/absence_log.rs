@@ -1,6 +1,7 @@
 //! Sets how much log a leader keeps for an absent member, from the free space of the volume.
 //!
-//! The log takes up to 3 GiB, but at most half of the spare space: `free − 2 GiB − 2.25 × data`.
+//! The log takes up to 3 GiB, but at most half of the *spare space*: the space that would be free without this log,
+//! less a reserve of 2 GiB and 2.25 times the size of the data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +19,9 @@ const BYTES_MAX: u64 = 3 << 30;
 const RESERVE_BYTES: u64 = 2 << 30;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns how many bytes of Raft log to keep for absent members, given the volume's `free` bytes. The log lowers
-/// `free` as it grows, so it stops at half of the initial spare space. The other half is left for new data, and the log
-/// gets shorter as that data arrives.
+/// Returns how many bytes of Raft log to keep for absent members, given the volume's `free` bytes. Each byte that the
+/// log grows lowers `free`, and so this result, by one byte. The log therefore stops at half of the initial spare
+/// space. The other half is left for new data, and the log gets shorter as that data arrives.
 fn allowance(free: u64, data_bytes: u64) -> u64 {
     // The store refuses puts unless the data and a copy of it fit, each with a margin of 12.5 %.
     let for_data = (data_bytes / 4).saturating_mul(9);

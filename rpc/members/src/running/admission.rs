@@ -1,5 +1,5 @@
 //! Admits or refuses client calls at a member, taking into account the logins, grants and revocations made at other
-//! members. Refuses calls that would wait in vain for a leader or a stalled log.
+//! members. Refuses calls that would wait in vain for a leader, or because this member cannot log or apply writes.
 
 use std::sync::{Arc, OnceLock};
 
@@ -27,8 +27,8 @@ pub struct MemberAdmission(pub Authenticator, pub Arc<Membership>, pub Arc<Serve
 /// How up to date this member's copy of the users and roles must be before it authorizes a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Recency {
-    /// The local copy is enough. Either the call is authorized again later, by `apply` or by its service, or it reads
-    /// only what this member has applied.
+    /// The local copy is enough. Either the call is authorized again later, when its log entry is applied or in its
+    /// gRPC handler, or it reads only what this member has applied.
     Local,
     /// Catch up with the leader if it answers soon, or else use the local copy. The call is useful without a quorum
     /// too.
@@ -43,8 +43,8 @@ enum Recency {
 struct CatchUpFailure(Arc<OnceLock<Status>>);
 
 /// True if the gRPC method at `path` always needs the Raft log, so that a stalled member refuses it early. False for
-/// methods that can be served from local state, such as `Range`. If such a call is linearizable, `barrier` refuses it
-/// later.
+/// methods that can be served from local state, such as `Range`. If such a call is linearizable, it is refused later,
+/// when it would have to wait for the leader's read index.
 fn needs_log(path: &str) -> bool {
     match path.trim_start_matches('/').split_once('/').unwrap_or_default() {
         ("etcdserverpb.KV", method) => !method.starts_with("Range"),
@@ -69,8 +69,8 @@ fn recency(path: &str, caller: Option<&Caller>) -> Recency {
         | ("sternpost.v1.Backup", _)
         | ("sternpost.v1.History", "Resolve") => Recency::Required,
         ("etcdserverpb.Maintenance", _) => match caller {
-            // No auth change can take the root role from a certificate for the user `root`, so no catch-up is needed.
-            // The last surviving member can thus still serve a snapshot.
+            // `root` cannot lose the root role, and a certificate, unlike a token, survives every auth change. So no
+            // catch-up is needed, and the last surviving member can still serve a snapshot.
             Some(Caller::Named(name)) if **name == *ROOT => Recency::Local,
             Some(_) => Recency::Required,
             None => Recency::Preferred,
@@ -92,8 +92,8 @@ impl MemberAdmission {
         extensions.get::<CatchUpFailure>().is_some_and(|failure| failure.0.get().is_none())
     }
 
-    /// True for a `Defragment` call while this member is stalled with `NoProgress`. Other stalls let the call through,
-    /// because a member whose volume is full may still defragment.
+    /// True for a `Defragment` call while this member is stalled because it applies no writes (`NoProgress`). A stall
+    /// for a full volume lets the call through, because such a member may still defragment.
     fn would_hang(&self, request: &Request<Body>) -> bool {
         request.uri().path() == "/etcdserverpb.Maintenance/Defragment" && self.1.stall() == Some(Stall::NoProgress)
     }
@@ -109,8 +109,8 @@ impl MemberAdmission {
     }
 
     /// True for a watch that requires a leader while there is none. Such a watch is delayed instead of refused at once.
-    /// A stall both ends watches and moves the leadership, so clients resume during the election, and `no leader` would
-    /// make them cancel their watches.
+    /// A leader that stalls ends its watches and transfers the leadership, so its clients reopen their watches during
+    /// the election. The error `no leader` would make them cancel those watches.
     fn awaits_election(&self, request: &Request<Body>) -> bool {
         request.uri().path() == WATCH
             && MemberAdmission::needs_leader(request.headers())

@@ -1,5 +1,5 @@
-//! Exchanges backup reports between members. A report has the backup's timeline, a hash of the member's backup
-//! settings, and the leader's upload progress.
+//! Exchanges backup reports between members. A report has the backup's *timeline* (the unbroken sequence of revisions
+//! that the store appends to), a hash of the member's backup settings, and the leader's upload progress.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A summary of the other members' reports in one exchange. A single node gets no reports.
 #[derive(Debug, Default)]
 pub struct PeerBackups {
-    /// True if another member has served clients or knows a backup timeline, so this is not the store's first start.
+    /// True if another member has served clients or knows which backup it continues, so the store has run before.
     pub is_store_known: bool,
     /// True if another member leads, and writes the backup.
     pub has_writer: bool,

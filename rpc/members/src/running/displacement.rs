@@ -1,13 +1,14 @@
 //! Decides whether a lone server *gives way* (stops serving) to a cluster that expects a member at its peer URLs.
 //!
 //! The first member of a cluster often keeps flags that list only itself. If it comes back with an empty volume, the
-//! calls of the others are the only sign that its empty keyspace must not be served.
+//! peer requests (*calls*) of the other members are the only sign that its empty keyspace must not be served.
 //!
-//! Only a caller with this server's token and name displaces it. A call for a member that was added and never started
-//! has no name, so it only causes a warning. An etcd sends neither token nor name. It displaces this server only if it
-//! calls the id that the server would have as an initial member, which is derived from its token and peer URLs.
+//! Once this server serves, another cluster's call stops it only if the call has this server's
+//! `--initial-cluster-token` and `--name`. A call for a member that was added and never started has no name, so it only
+//! causes a warning. An etcd sends neither token nor name. Its call stops this server only if it is addressed to the id
+//! that the server would have as an initial member, which is derived from its token and peer URLs.
 //!
-//! A new directory first waits for such calls (`peer_port.rs`), for up to 10 s with long election timeouts.
+//! A server with a new directory waits for such calls before it serves (`peer_port.rs`), for at most 10 s.
 //!
 //! | a cluster calls | the node |
 //! |---|---|
@@ -16,7 +17,8 @@
 //! | in any other case | warns and keeps serving |
 //!
 //! A store is *new* while it is empty. A store that was empty when this process started also counts as new for an hour.
-//! An old copy of a single node's directory exits too, when the cluster that grew from it calls.
+//! The file `never-vote` forbids later starts. A single node also exits if it runs on an old copy of its directory, and
+//! the cluster that has since grown from that directory calls.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -68,8 +70,9 @@ impl ServedKeyspace {
         self.keyspace.revision() <= UNWRITTEN && !self.keyspace.server().access().is_enabled()
     }
 
-    /// Handles a call from another cluster. If the keyspace is new and `greeting` has this server's token and name,
-    /// bans later starts and returns the reason to stop serving. Otherwise only warns, and returns `None`.
+    /// Handles a request from another cluster. If `greeting` has this server's token and name, and the keyspace is
+    /// empty or was opened empty within `NEW_FOR`, forbids later starts on this directory and returns the reason to
+    /// stop serving. Otherwise only warns, and returns `None`.
     pub(super) fn hear_other_cluster(&self, greeting: &PeerGreeting) -> Option<String> {
         self.hear(greeting, self.identity.kinship(greeting))
     }

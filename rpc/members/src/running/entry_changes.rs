@@ -97,7 +97,7 @@ impl Membership {
         let host = origin.address.map(|address| address.ip());
         let is_root =
             |name: &str, access: &Access| access.check_root(&Caller::Named(name.into())).map_err(status::refused);
-        // The bcrypt cost matters only if no user has a password.
+        // This cost is used only for a dummy hash, which delays the refusal if no user has a password.
         let checked = Passwords { cost: bcrypt::DEFAULT_COST }.check(access, user, password, host, is_root).await;
         checked.map_err(|refusal| {
             self.audit(origin.clone(), change, Some(refusal));

@@ -21,8 +21,8 @@ static ERASING: Semaphore = Semaphore::const_new(1);
 /// How long to wait for one member's erasure. Most of that time is the defragmentation of its database file.
 const ERASURE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
-/// Erases forgotten versions from this server's files. Returns the files that may still have the bytes, each with the
-/// reason. Dropping the future does not cancel an erasure that has begun.
+/// Erases the key versions that `forget` or a compaction has dropped from this server's files. Returns the files that
+/// may still have the bytes, each with the reason. Dropping the future does not cancel an erasure that has begun.
 pub(crate) async fn erase_here(keyspace: &Keyspace, state: &Arc<ServerState>) -> Vec<String> {
     state.backup.release_below(keyspace.status().compacted).await;
     let keyspace = keyspace.clone();
@@ -43,8 +43,8 @@ pub(crate) async fn erase_here(keyspace: &Keyspace, state: &Arc<ServerState>) ->
     on_own_thread(&ERASING, erase).await.unwrap_or_else(|error| all_files(&error.to_string()))
 }
 
-/// Lists the folders in `dir` that hold set-aside old stores, as lines for the operator. They are never erased, because
-/// they may have the only copy of some writes.
+/// Lists the folders in `dir` with the files of earlier stores, such as a migrated etcd's, as lines for the operator.
+/// They are never erased, because they may have the only copy of some writes.
 pub(super) fn kept_folders(dir: &Path) -> Vec<String> {
     match set_aside::list(dir) {
         Ok(folders) => folders.iter().map(|folder| format!("{} (delete it by hand)", folder.path.display())).collect(),
@@ -76,8 +76,8 @@ impl Membership {
         }
     }
 
-    /// Catches up, to learn which versions were forgotten, and erases them from this member's files. Returns the files
-    /// and folders that may still have the bytes.
+    /// Catches up with the leader, to learn which key versions were dropped, and erases them from this member's files.
+    /// Returns the files and folders that may still have the bytes.
     pub(super) async fn erase(&self) -> Vec<String> {
         match self.in_time(self.keyspace.replica().caught_up()).await {
             Ok(Ok(())) => [erase_here(&self.keyspace, &self.server).await, kept_folders(&self.dir)].concat(),

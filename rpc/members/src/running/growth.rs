@@ -42,7 +42,7 @@ impl Growth {
     pub async fn complete(mut self, member: Node, state: Arc<ServerState>) {
         let mut next = Some(self.first);
         while let Some(Addition { id, change, reply }) = next {
-            // Skip a call whose client is gone, because a voter that nobody starts would cost the quorum.
+            // Skip a call whose client is gone: nobody would start the new voter, and the quorum would need it.
             if !reply.is_closed() {
                 drop(reply.send(member.change(id, change, &state.errors).await));
             }

@@ -13,7 +13,7 @@ use tracing::{error, info, warn};
 
 use super::membership::Membership;
 
-/// The warning for a nearly full volume. The member stays ready, because deletions must still reach it.
+/// The warning for a nearly full volume. The member passes readiness probes, so that clients can still delete keys.
 pub(super) const VOLUME_SHORT: &str =
     "the volume of this member is nearly full, so it refuses puts; free space on it or enlarge it";
 
@@ -91,7 +91,7 @@ impl Membership {
         loop {
             let settings = &self.peers.settings;
             sleep(until_aligned_tick(if is_at_rest { settings.election / 4 } else { settings.heartbeat })).await;
-            // Without its directory the member has left Raft permanently, so the rules have nothing more to decide.
+            // A member whose data directory is gone has left Raft for good, so mark it as stalled and end this task.
             if self.keyspace.server().directory_loss().is_some() {
                 return self.set_stall(Some(Stall::NoProgress));
             }
@@ -108,7 +108,7 @@ impl Membership {
             let actions = self.with_health_table(|table| {
                 is_at_rest =
                     last_applied.replace(table.own.applied) == Some(table.own.applied) && table.is_healthy(table.id);
-                // Replicated puts fill this volume too. Probe the peers now, because the rules need their free space.
+                // Puts at any member fill this volume. Probe the peers now: `HealthRules` needs their free space.
                 if table.own.free_space != FreeSpace::Enough {
                     self.peers.hasten_probes();
                 }

@@ -7,7 +7,8 @@ use tokio::time::sleep;
 use super::membership::Membership;
 
 impl Membership {
-    /// Enables checkpoints, and returns the task that writes them. Call this before the member answers a renewal.
+    /// Enables checkpoints, and returns the task that writes them. Call this before the member answers a lease renewal,
+    /// because checkpoints require that every renewal is logged.
     pub(super) fn checkpoint_leases(self: Arc<Self>) -> impl Future<Output = ()> {
         let pause = self.keyspace.server().enable_lease_checkpoints();
 

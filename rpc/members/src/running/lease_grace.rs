@@ -1,8 +1,8 @@
 //! Lets a leader go on renewing leases for a short time after it has lost its quorum, as etcd's does.
 //!
-//! A new leader adds its *grace period* to every lease, and each member announces that period to the others. When a
-//! quorum confirms a leader, any later term must have begun after the leader asked. So for the shortest grace period
-//! after asking, the leader may renew leases alone: every successor will keep them for at least that long.
+//! A new leader adds its *grace period* to every lease, and each member announces its period to the others. If a quorum
+//! confirms a leader's ReadIndex request, any later term begins after that request was sent. So from then on, for the
+//! shortest period of all members, the leader may renew leases alone: no successor will expire them too early.
 
 use std::future::pending;
 use std::pin::pin;
@@ -22,14 +22,14 @@ use crate::settings::MemberSettings;
 pub(crate) struct GracePeriod {
     term: u64,
     end: Instant,
-    /// The same end on the wall clock, because the monotonic clock stands still while a machine is suspended.
+    /// `end` on the wall clock. Both are checked, because the monotonic clock stops while a machine is suspended.
     wall_end: SystemTime,
 }
 
 impl MemberSettings {
     /// Returns the time that this member, as a new leader, adds to every lease: two election timeouts for the old
     /// leader to step down, as in etcd, and two heartbeats for the age of its last quorum confirmation. It is zero with
-    /// lease checkpoints, which would count it as part of a lease's age.
+    /// lease checkpoints, because every renewal is then logged, and so needs the quorum.
     pub(crate) fn lease_grace(&self) -> Duration {
         if self.checkpoints_leases { Duration::ZERO } else { 2 * (self.election + self.heartbeat) }
     }
@@ -44,7 +44,8 @@ impl Membership {
         let mut window = None::<GracePeriod>;
 
         loop {
-            // A partition fails the probes, which makes the grace period zero. That must not end a current window.
+            // In a partition the health probes fail, so `shortest_grace` becomes zero. Renewals without the quorum must
+            // still be allowed until the last confirmed `window` ends.
             let has_grace = !self.shortest_grace().is_zero() || window.is_some_and(|last| Instant::now() < last.end);
             if !self.leads() || !self.keyspace.server().has_leases() || !has_grace {
                 sleep(until_aligned_tick(election / 4)).await;
@@ -88,8 +89,8 @@ impl Membership {
     }
 
     /// Sets the grace period that this member adds to leases when it becomes leader: the longest of its own and those
-    /// that its peers have announced. Its own is not enough, because it may have announced a longer one before a
-    /// restart. The peers' periods cover that case, because a leader's window is no longer than any member's period.
+    /// that its peers have announced. Its own is not enough: the old leader may rely on a longer one, which this member
+    /// announced before a restart. A peer's period covers that, because a leader relies only on the shortest of all.
     pub(super) fn adopt_longest_grace(&self) {
         let others = self.others();
         let known = self.peers.known();
@@ -104,8 +105,8 @@ impl Membership {
         window.term == self.handle.newest_term() && Instant::now() < window.end && SystemTime::now() < window.wall_end
     }
 
-    /// Waits until a window for renewals without the quorum is open, renews the lease `id`, and returns its TTL. Never
-    /// resolves if the lease is unknown or overdue, because only a quorum can confirm that a lease is gone.
+    /// Waits until this member may renew leases without the quorum, renews the lease `id`, and returns its TTL. Never
+    /// resolves if the lease is unknown or its TTL has run out, because only a quorum can confirm that a lease is gone.
     pub(super) async fn renew_in_grace_period(&self, id: LeaseId) -> i64 {
         let mut changes = self.grace_period.subscribe();
         while !self.is_in_grace_period() {

@@ -41,8 +41,8 @@ impl Membership {
     }
 
     pub(super) async fn grant_leave(&self, from: MemberId) -> bool {
-        // Read the clock before probing. Otherwise an earlier permit could count as expired while its holder, which
-        // answered the probe as healthy, has left service since.
+        // Read the clock before probing. Otherwise another member's permission to leave could count as expired although
+        // that member left just after it answered the probe as healthy. Two would then be out at once.
         let now = self.started.elapsed();
         join_all(self.others().into_iter().map(|id| self.peers.probe(id))).await;
 

@@ -49,14 +49,14 @@ pub struct Membership {
     pub(crate) server: Arc<ServerState>,
     pub(crate) dir: PathBuf,
     pub(crate) served: Arc<ServedKeyspace>,
-    /// True from a resync that a state difference has caused until a quorum confirms the new state. If the member is
-    /// outvoted again meanwhile, it leaves Raft.
+    /// True if this member has fetched a snapshot because its state differed from a quorum's, and no quorum has
+    /// confirmed the new state yet. If it differs again meanwhile, it leaves Raft.
     pub(crate) is_on_probation: AtomicBool,
     pub(crate) leave_permits: Mutex<LeavePermits>,
     /// The member that, as leader, answered the last lease renewal. The next renewal asks it first.
     pub(crate) last_renewer: Mutex<Option<MemberId>>,
-    /// The window in which this leader may renew leases without its quorum. `None` unless a ReadIndex confirmation of
-    /// its leadership is overdue.
+    /// The time span in which this leader may renew leases without its quorum. `None` unless a ReadIndex request, with
+    /// which it confirms its leadership, has been unanswered for a heartbeat interval.
     pub(crate) grace_period: watch::Sender<Option<GracePeriod>>,
     pub(crate) started: Instant,
     /// True if a NOSPACE alarm stays until an operator clears it.
@@ -178,8 +178,8 @@ impl Membership {
         let name = self.peers.settings.name.clone();
         let directory = self.peers.own.directory;
         let own = Publication { name, client_urls, directory, log_version: LOG_VERSION };
-        // `arrival` gives `None` if the member leaves Raft. The keyspace's failure is then reported, because it has a
-        // better message than the failed catch-up.
+        // `arrival` gives `None` if the member leaves Raft. The error with which the keyspace then stops is returned,
+        // because it has a better message than the failed catch-up.
         let arrival = async {
             self.keyspace.replica().caught_up().await.ok()?;
             if self.compare_state_at_start().await == Verdict::Outvoted {
@@ -217,13 +217,13 @@ impl Membership {
             drop(timeout(self.peers.settings.election.min(STEP_DOWN_MAX), succeeded).await);
         }
 
-        // This member serves until its requests have ended, and must not get the leadership meanwhile.
+        // A stopping member still runs until its open client requests end, and must not become leader meanwhile.
         if !self.leads() {
             self.handle.reluctant().set(self.id(), true);
         }
     }
 
-    /// Resolves after three election timeouts without a leader: one to notice the loss, and two more.
+    /// Resolves when this member has known no leader for two election timeouts. Noticing the loss adds one more.
     pub async fn leaderless(&self) {
         self.leaderless_for(2 * self.peers.settings.election).await;
     }

@@ -4,8 +4,8 @@
 //! `peer_server.rs` answers other members, and `tasks.rs` starts a member's background tasks.
 //!
 //! - `MemberAdd` on a single node reopens the keyspace as a member's, in the same process (`growth.rs`).
-//! - A lease renewal searches for the leader by itself (`renewals.rs`, `cluster::guards::renewal`). Renewing a live
-//!   lease waits for no disk.
+//! - A lease renewal does not wait until Raft reports a new leader, but asks the voters until one renews
+//!   (`renewals.rs`, `cluster::guards::renewal`). Renewing a live lease usually waits for no disk.
 //! - A leader that is cut off still renews leases for a short grace period, which its successor adds to every lease
 //!   (`lease_grace.rs`). With `--enable-lease-checkpoint` there is no such period.
 

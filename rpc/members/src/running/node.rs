@@ -95,7 +95,7 @@ impl Node {
     pub fn db_size(&self, status: &storage::Status) -> u64 {
         match self {
             Node::Single(_) => status.size_bytes,
-            // The bytes in use include changes that the file does not have yet.
+            // `used_bytes` includes unflushed changes, so it can exceed the file's size, `db_bytes`.
             Node::Member(_) => status.db_bytes.max(status.used_bytes),
         }
     }
@@ -163,8 +163,8 @@ impl Node {
         }
     }
 
-    /// Erases forgotten versions from the files of every member. Returns texts that name the files that may still have
-    /// them: one per file on a single node, and one per member in a cluster.
+    /// Erases the key versions that `forget` or a compaction has dropped from the files of every member. Returns texts
+    /// that name the files that may still have them: one per file on a single node, and one per member in a cluster.
     pub async fn erase(&self, state: &Arc<ServerState>) -> Vec<String> {
         match self {
             Node::Single(single) => {
@@ -175,8 +175,8 @@ impl Node {
         }
     }
 
-    /// Returns the ids of the members that do not confirm that their release can apply a revision bump. A member of an
-    /// older release would stop at such a log entry.
+    /// Returns the ids of the members that do not confirm that their release can apply a *bump*, a log entry that
+    /// raises the revision. A member of an older release would stop at such an entry.
     pub async fn members_without_bump(&self) -> Vec<u64> {
         let Node::Member(member) = self else { return Vec::new() };
         let mut unready = Vec::new();
@@ -226,7 +226,7 @@ impl Node {
         }
     }
 
-    /// Returns a message that names the peers that cannot call this member yet; `None` unless readiness waits for them.
+    /// While this member is not ready because some peers cannot connect to it yet, returns a message that names them.
     pub fn awaited_callers(&self) -> Option<String> {
         if let Node::Member(member) = self { member.awaited_callers() } else { None }
     }
@@ -276,8 +276,9 @@ impl Node {
     }
 
     /// Renews the lease `id` for `caller`, and returns its TTL; 0 if there is no such lease. The future
-    /// `authorized_here` authorizes and renews on this server, with `barrier` and `renew`. A member that knows the
-    /// caller asks the leader first and runs that future only as a fallback, because a barrier may wait for the disk.
+    /// `authorized_here` authorizes and renews on this server, with `barrier` and `renew`. If `caller` returns the
+    /// client's identity, a member asks the leader first and runs that future only as a fallback, because `barrier` may
+    /// wait for the disk.
     pub async fn renew_as(
         &self,
         caller: impl FnOnce() -> Option<Caller>,
@@ -294,7 +295,7 @@ impl Node {
     }
 
     /// Waits until this server may serve clients. A member first catches up with a quorum, so that no client sees it go
-    /// back in time. After a recovery, both a member and a single node also raise the revision.
+    /// back in time. After a restore, a salvage or `--force-new-cluster`, this also raises the revision.
     pub async fn arrive(&self, client_urls: Vec<String>) -> Result<(), StartError> {
         let member = match self {
             Node::Single(single) => return finish_single_recovery(single).await,

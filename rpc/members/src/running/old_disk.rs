@@ -23,13 +23,13 @@ impl Membership {
     /// Stops this member if it is the only voter in its own table of members, and `caller` has a later version of that
     /// table. This member's directory must then be an old copy. Returns true if the member stops.
     pub(super) async fn give_way_to_successor(&self, caller: &PeerGreeting) -> bool {
-        // Check the newest table too, because the view may lack a member that this one has just added.
+        // Check the newest table in the log too, because `view` may still lack a member that this one has just added.
         let is_outgrown = |table: &_| self.peers.own.is_outgrown_by(caller, &self.peers.settings.identity(), table);
         if !is_outgrown(&self.view().table) || !is_outgrown(&self.handle.store().newest_table()) {
             return false;
         }
-        // If members were removed, check the caller's table before stopping. In 0.4.0, `--force-new-cluster` did not
-        // raise the table's edition above the old cluster's, so a later edition may come from that old cluster.
+        // If members were removed, check the caller's table before stopping. In release 0.4.0, `--force-new-cluster`
+        // did not raise the table's version above the old cluster's, so a higher version may come from that cluster.
         if !self.view().table.removed.is_empty() && self.cluster_report_at(&caller.peer_urls).await.is_none() {
             return false;
         }
@@ -68,8 +68,8 @@ impl Membership {
         }
     }
 
-    /// Asks the member at `urls` for its report. Returns `None` unless it belongs to this cluster, and its table may be
-    /// a later edition of this member's.
+    /// Asks the member at `urls` for its view of the cluster. Returns `None` unless it belongs to this cluster, and its
+    /// table of members may be this member's table or a later version of it.
     async fn cluster_report_at(&self, urls: &[String]) -> Option<ClusterReport> {
         let outsider = Outsider { token: None, ..Outsider::new(&self.peers.settings) };
         let Ok(Occupant::Member(report)) = outsider.ask_who_is_at(urls).await else { return None };

@@ -1,7 +1,8 @@
 //! Serves the peer URLs of a single node, to detect a cluster that expects one of its members there.
 //!
-//! A new directory waits for such a call for 1.5 election timeouts and two heartbeats. During that wait, a default
-//! token or name counts as a match, because a member may be restarted without its original flags.
+//! A server with a new directory waits for a request from such a cluster for 1.5 election timeouts and two heartbeats.
+//! During that wait, a default `--initial-cluster-token` or `--name` matches any value that the cluster expects,
+//! because a member may be restarted without its original flags.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -76,8 +77,8 @@ impl PeerPort {
         Ok(PeerPort { state, listener })
     }
 
-    /// Blocks for as long as a running cluster with a member at these peer URLs would need to call. Errors: `Refused`
-    /// if such a cluster has called.
+    /// Blocks long enough for a running cluster with a member at these peer URLs to send a request. Errors: `Refused`
+    /// if such a cluster has sent one.
     pub(crate) fn await_calls(&self, settings: &MemberSettings) -> Result<(), StartError> {
         let silence = settings.call_wait().min(CALL_WAIT_MAX);
         let called = Handle::current().block_on(timeout(silence, self.displaced()));
@@ -94,7 +95,7 @@ impl PeerPort {
             served: ServedKeyspace::new(keyspace, dir, self.state.identity.clone()),
             own: PeerGreeting { cluster: status.cluster, from: status.member, directory, ..PeerGreeting::default() },
             table: MemberTable { removed, ..table },
-            // Converting a member to a single node leaves the Raft folder behind, empty.
+            // Converting a member to a single node leaves an empty Raft folder, so that folder shows a former member.
             has_unknown_past: Entry::Raft.path(dir).exists() && MarkerFile(Entry::RemovedMembers).read(dir)?.is_none(),
         };
         self.state.node.get_or_init(|| node);
@@ -136,12 +137,12 @@ impl PortState {
     fn answer(&self, greeting: &PeerGreeting, question: &PeerQuestion) -> PeerAnswer {
         let node = self.node.get();
         if matches!(question, PeerQuestion::IsFounding) {
-            // A node that has never had keys or authentication answers that it is still bootstrapping. It may be an
-            // initial member whose `--initial-cluster` lists only itself.
+            // A node without any key so far, and without authentication, answers that it is still bootstrapping,
+            // because it may be an initial member of the asker's cluster whose `--initial-cluster` lists only itself.
             return PeerAnswer::IsFounding(node.is_some_and(|node| node.served.is_blank()));
         }
         if greeting.cluster == 0 {
-            // From this table, a new member that was started too early learns that it has yet to be added.
+            // The caller has no cluster yet. If it was started before its `MemberAdd`, this table tells it so.
             let Some(ListeningNode { own, table, .. }) = node else { return PeerAnswer::NotNow };
             let leader = table.voters().next();
             return PeerAnswer::Members(ClusterReport { id: own.cluster, leader, table: table.clone() });
@@ -151,7 +152,7 @@ impl PortState {
             let refusal = node.own.refusal_of(greeting, &node.table, None);
             return PeerAnswer::Refused(refusal.unwrap_or(PeerRefusal::Stranger));
         }
-        // Initial members ask for `Members` before their cluster exists, so that question never stops this node.
+        // Initial members ask for `Members` before their cluster exists, so that request never stops this node.
         if !matches!(question, PeerQuestion::Members) {
             self.hear(greeting);
         }
@@ -167,8 +168,9 @@ impl PortState {
             }
             None => Some(displacement::reason(greeting)),
             Some(node) if greeting.cluster == node.own.cluster => {
-                // The caller has this node's cluster id and is not recorded as removed. So, except in the cases below,
-                // the cluster has grown from this directory, which is an old copy.
+                // The caller has this node's cluster id and is not recorded as removed, so this directory is an old
+                // copy from before the cluster grew. Only warn if the caller may be a removed member after all, if this
+                // node has `--force-new-cluster`, or if the caller is a test cluster on a copy of the data.
                 if node.has_unknown_past || self.is_forced || self.identity.is_drill(greeting) {
                     return displacement::warn_of_stray_call(greeting);
                 }

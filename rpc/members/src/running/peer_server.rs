@@ -43,7 +43,7 @@ impl PeerHandler for Membership {
 
         let is_newcomer = greeting.cluster == 0
             && matches!(question, PeerQuestion::Members | PeerQuestion::IsFounding | PeerQuestion::Rejoin(_));
-        // Initial members ask for `Members` before their cluster exists, so that question never stops this member.
+        // Initial members ask for `Members` before their cluster exists, so that request never stops this member.
         if ![0, self.peers.own.cluster].contains(&greeting.cluster) && !matches!(question, PeerQuestion::Members) {
             self.hear_other_cluster(greeting.clone()).await;
         }

@@ -1,9 +1,9 @@
-//! A member is ready once the others can call it. So a rolling update waits until their DNS has its new address.
+//! A member is ready once its peers can connect to it, so a rolling update waits until their DNS has its new address.
 //!
-//! While it starts, a member serves no HTTP/2 at its client URLs, so that gRPC clients use another member. Probes and
-//! the JSON gateway use HTTP/1.1, which TLS selects for a client that offers both. Once its data is open, the member
-//! admits gRPC clients if the others seem to have no quorum. When the others begin to serve, such a connection ends
-//! after its next call.
+//! While it starts, a member serves no HTTP/2 at its client URLs, so that gRPC clients use another member. Health
+//! probes and the JSON gateway still work over HTTP/1.1. Once its data is open, the member accepts gRPC connections if
+//! the other members are known to have no quorum. If they begin to serve while this member is still starting, each of
+//! those connections gets GOAWAY with its next response.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +16,8 @@ use tracing::warn;
 
 use super::membership::Membership;
 
-/// The longest time that readiness waits for the other members to call this one. DNS caches keep an old address for 30
-/// s. After this wait, the member becomes ready even if some peers still cannot call it.
+/// The longest time that a starting member waits for its peers to connect to it. It outlasts the 30 s for which DNS
+/// caches keep an old address. After this wait, the member becomes ready even if some peers still cannot connect.
 const CALLERS_WAIT_MAX: Duration = Duration::from_secs(45);
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -31,14 +31,14 @@ pub(crate) enum Readiness {
 }
 
 impl Membership {
-    /// Returns a message that names the peers that cannot call this member yet; `None` unless readiness waits for them.
+    /// While this member is not ready because some peers cannot connect to it yet, returns a message that names them.
     pub(super) fn awaited_callers(&self) -> Option<String> {
         let missing = (*self.readiness.borrow() == Readiness::AwaitsCallers).then(|| self.missing_callers())??;
         Some(format!("waiting until these members can call this one: {missing}"))
     }
 
-    /// True if the others cannot be serving, because too many voters are down or have no leader. Silence and a refused
-    /// certificate prove nothing: this member may be the one that is cut off.
+    /// True if the others cannot be serving, because too many voters are down or have no leader. A voter that is only
+    /// silent, or whose TLS handshake fails, does not count as down: this member may be the one that is cut off.
     pub(super) fn is_quorum_missing(&self) -> bool {
         let view = self.view();
         let may_have_leader = |id| match self.peers.health_of(id) {
@@ -56,8 +56,8 @@ impl Membership {
     }
 
     pub(super) async fn await_callers(self: Arc<Self>) {
-        // Compare the flag's peer URLs with the stored ones once this member has caught up, or after a timeout: wrong
-        // URLs can prevent catching up.
+        // Compare `--initial-advertise-peer-urls` with the stored peer URLs once this member has caught up. Do so after
+        // a timeout too, because wrong URLs can prevent catching up.
         let mut readiness = self.readiness.subscribe();
         let mut caught_up = async || drop(readiness.wait_for(|now| *now != Readiness::Starting).await);
         drop(timeout(2 * self.peers.silence_timeout(), caught_up()).await);

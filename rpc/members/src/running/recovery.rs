@@ -1,4 +1,5 @@
-//! Raises the revision of a recovered store before it serves, so that it reuses no revision that clients have seen.
+//! Raises the revision of a *recovered* store, one after a restore, a salvage or `--force-new-cluster`, before it
+//! serves. So it reuses no revision that clients have seen.
 
 use storage::{Error, Keyspace, RecoveredState, Revision};
 use tracing::info;
@@ -26,11 +27,11 @@ pub(super) async fn finish_recovery(keyspace: &Keyspace) -> Result<(), StartErro
 pub(super) async fn finish_single_recovery(node: &SingleNode) -> Result<(), StartError> {
     let keyspace = &node.keyspace;
     match &node.dir {
-        // A read-only store or a replica assigns no revisions, and its data must stay readable.
+        // A read-only store, or a replica that follows an etcd, assigns no revisions. A raise would compact its data.
         _ if !assigns_revisions(keyspace) => Ok(()),
         Some(dir) if is_force_begun(dir)? => {
             report(blocking(keyspace, |keyspace| keyspace.server().force_raise()).await?.await?);
-            // A full disk must not stop the start.
+            // Flush the raise. If the disk is too full for that, start anyway.
             match blocking(keyspace, Keyspace::flush).await? {
                 Ok(()) | Err(Error::NoSpace) => spend_force(dir),
                 Err(error) => Err(error.into()),
@@ -41,7 +42,7 @@ pub(super) async fn finish_single_recovery(node: &SingleNode) -> Result<(), Star
 }
 
 impl Node {
-    /// Raises the revision above that of `seen`, a state that clients may have read but that this store lacks.
+    /// Raises the revision above `seen.revision`, which clients may have read although this store may lack its writes.
     pub async fn raise_above(&self, seen: RecoveredState) -> Result<(), StartError> {
         let keyspace = self.keyspace();
         while keyspace.revision() <= seen.revision && assigns_revisions(keyspace) {

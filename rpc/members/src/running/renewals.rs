@@ -1,8 +1,8 @@
-//! Renews a lease through the leader. For a live lease, that waits for no disk and no `apply` on any member.
+//! Renews a lease through the leader. For a live lease, that usually waits for no disk, and for no entry to be applied.
 //!
-//! `cluster::guards::renewal` chooses which members to ask. The member that granted the last renewal is asked first,
-//! and counts as slow after two heartbeats. The client's keep-alive stream stays open meanwhile. The response has the
-//! revision of the member that the client is connected to.
+//! `cluster::guards::renewal` chooses which members to ask. The member that granted the last renewal is asked first. If
+//! it refuses, or is silent for two heartbeats, all voters are asked. The client's keep-alive stream stays open
+//! meanwhile. The response has the revision of the member that the client is connected to.
 
 use std::pin::pin;
 
@@ -27,8 +27,8 @@ static CHECKS: Semaphore = Semaphore::const_new(4);
 impl Membership {
     /// Asks members to renew the lease `id` until one does, and returns the TTL; 0 if there is no such lease.
     ///
-    /// A leader gives no reason for a refusal. So once the likely leader has refused, `authorized_here` runs too. That
-    /// future catches up, and checks the caller's permissions on this member.
+    /// A leader gives no reason for a refusal. So once the first member asked has refused, `authorized_here` runs too.
+    /// That future catches up and checks the caller's permissions on this member, which gives the client's error.
     pub(super) async fn renew_anywhere(
         &self,
         caller: Caller,
@@ -36,7 +36,8 @@ impl Membership {
         authorized_here: impl Future<Output = Result<i64, Status>>,
     ) -> Result<i64, Status> {
         let heartbeat = self.peers.settings.heartbeat;
-        // This member may have applied the revocation of the lease or of a permission before the leader has.
+        // This member may have applied the revocation of the lease or of a permission before the leader has. In that
+        // case, ask the leader to catch up before it answers (`RenewWithRevision`).
         let is_refused_here = matches!(self.keyspace.lease_time_to_live(id, false), Ok(None))
             || matches!(timeout(heartbeat, self.check_renewal(&caller, id)).await, Ok(None));
         let question_for = |member| {

@@ -74,7 +74,7 @@ impl MemberProfile {
 }
 
 impl MemberCertificate {
-    /// Returns, for each file, the certificate that expires first. `sorted` must be sorted by expiry.
+    /// Returns, for each TLS file in `sorted`, the certificate that expires first. `sorted` must be sorted by expiry.
     pub fn earliest_of(sorted: &[CertificateExpiry]) -> Vec<MemberCertificate> {
         let mut earliest = BTreeMap::new();
         for expiry in sorted {

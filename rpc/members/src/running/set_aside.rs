@@ -1,4 +1,5 @@
-//! Finds and measures the folders that hold a server's former stores, for `forget` and `status`.
+//! Finds and measures *set-aside folders*, which hold the files of an earlier store such as a migrated etcd's. The
+//! commands `forget` and `status` report them.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -21,7 +22,7 @@ pub struct SetAsideFolder {
 }
 
 impl Node {
-    /// Lists the set-aside folders of this server. Blocks.
+    /// Lists this server's folders with the files of earlier stores. Blocks.
     pub fn set_aside_folders(&self) -> io::Result<Vec<SetAsideFolder>> {
         match self {
             Node::Single(single) => single.dir.as_deref().map_or(Ok(Vec::new()), list),

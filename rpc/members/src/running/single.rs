@@ -37,7 +37,7 @@ pub struct SingleNode {
     /// This node's row in `MemberList`, built from the flags and the [`StoredRow`].
     row: Arc<Mutex<MemberRow>>,
     additions: mpsc::Sender<Addition>,
-    /// The receiving end of `additions`, until `growth` takes it.
+    /// Receives the `MemberAdd` calls that are sent to `additions`; `None` once the method `growth` has taken it.
     waiting: Mutex<Option<mpsc::Receiver<Addition>>>,
     /// True once this node is being reopened as a Raft member. Its keyspace may be stale from then on.
     is_retired: AtomicBool,

@@ -1,13 +1,12 @@
-//! Compares this member's state with the others': at the start, every few seconds, and when a frame reveals divergence.
+//! Compares this member's state with the others': at the start, every few seconds, and when a log entry shows that its
+//! proposer's log differs from this member's.
 //!
-//! One round covers the *fingerprint*, a short summary of the state after one frame: the log's digest, the revisions,
-//! all leases, users and roles. It also covers the changes since the last round, and a sample of the stored keys. The
-//! samples of successive rounds walk through all keys. So a round costs the same in any store.
+//! One round covers the *fingerprint*, a short summary of the state at one log index: the log's digest, the revisions,
+//! all leases, users and roles. It also covers the changes since the last round, and a sample of 256 stored keys, or
+//! about 256 KiB. Successive samples walk through all keys, so a round's cost does not grow with the store.
 //!
-//! The sample has 256 keys, or about 256 KiB.
-//!
-//! A member stops if it has applied more than the quorum has committed. It learns the commit index by a linearizable
-//! read, so a quorum confirms the leader after the question. A deposed leader or a late answer thus stops no member.
+//! A member stops if it has applied more than the quorum has committed. It reads its applied index first, and then gets
+//! the commit index by ReadIndex, which a quorum confirms. A deposed leader or a late answer thus stops no member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +28,7 @@ use super::membership::Membership;
 use crate::protocol::{PeerAnswer, PeerQuestion, SMALL_BYTES, StateAnswer, StateQuestion};
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
-/// The most frames whose changes one round compares. It is half of the frames that a keyspace remembers for that.
+/// The most log entries whose changes one round compares: half of the entries for which a keyspace keeps hashes.
 const FRAMES_MAX: u64 = 8192;
 /// The sample's start key is truncated to this length, because the request to a peer must fit into `SMALL_BYTES`.
 const KEY_BYTES_MAX: usize = SMALL_BYTES / 2;
@@ -63,8 +62,8 @@ impl Membership {
     pub(crate) async fn compare_states(self: Arc<Self>) {
         let mut progress = Progress::default();
         loop {
-            // Pause first. A diverged member sees signs of divergence in many frames in a row; one round covers them
-            // all.
+            // Pause first. If this member's log has diverged, many entries in a row trigger `divergence_seen`, and one
+            // round covers them all.
             sleep(self.peers.settings.heartbeat).await;
             drop(timeout(ROUND_INTERVAL, self.keyspace.replica().divergence_seen()).await);
             self.compare_state(&mut progress).await;
@@ -143,14 +142,15 @@ impl Membership {
             Verdict::Split => {
                 error!(subject, "members differ, and no quorum agrees; keep one with --force-new-cluster");
                 let alarm = Alarm { member: self.id(), kind: AlarmKind::Corrupt };
-                // Ignore a failure to raise the alarm, because a later comparison that finds the split raises it again.
+                // Ignore a failure to raise the alarm: the next comparison in which no quorum agrees raises it again.
                 drop(self.in_time(self.keyspace.server().set_alarm(alarm, true)).await);
             }
         }
     }
 
-    /// True if this member has applied a position that the quorum has not committed, so that nobody can compare it. The
-    /// quorum has then lost writes. Raft does not notice that if the quorum has reused their term.
+    /// True if this member has applied a log index that the quorum has not committed, so that no peer can compare
+    /// states there. The quorum has then lost writes. Raft misses that loss if the quorum has also forgotten an
+    /// election, and uses the term of the lost entries again.
     async fn is_beyond_commit(&self, applied: Position) -> bool {
         let committed = timeout(2 * self.peers.settings.election, self.handle.read_index()).await;
         matches!(committed, Ok(Ok(committed)) if committed < applied)
@@ -180,7 +180,7 @@ impl Membership {
         let changes = self.keyspace.replica().changes_sum(question.since, question.position);
         let keyspace = self.keyspace.clone();
         let sample = move || keyspace.replica().sample_keys(question.first_key, fingerprint.revision);
-        // Ignore a read error here, because the scrub reports unreadable keys.
+        // Ignore a read error here, because the scrub, a periodic read of all data, reports unreadable keys.
         let sample = on_own_thread(&SAMPLING, sample).await.ok().and_then(Result::ok);
         let keys = sample.as_ref().map(|sample| sample.checksum);
         Some((StateAnswer { fingerprint, changes, keys }, sample.and_then(|sample| sample.next)))

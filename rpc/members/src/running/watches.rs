@@ -1,10 +1,10 @@
 //! When a member admits a watch stream, and when it ends one.
 //!
-//! A stall ends the streams that are open when it begins, so that their clients can resume at another member. A stream
-//! that is opened during the stall stays open. Its client may have no other endpoint, and must be watching again before
-//! the member catches up and applies a compaction.
+//! A member *stalls* when it cannot log or apply writes. That ends its open streams, so that their clients can resume
+//! at another member. A stream that is opened during the stall stays open, because its client may have no other
+//! endpoint. If that client resumed only after the member had caught up, its revision might already be compacted.
 //!
-//! A client with a token must log in to resume, which a stalled member refuses. So only a long stall ends its stream.
+//! Only a long stall ends a stream with an auth token: resuming it needs a login, which a stalled member refuses.
 
 use cluster::guards::health::Stall;
 use rpc_wire::status;
@@ -68,7 +68,7 @@ impl Membership {
         }
     }
 
-    /// Resolves when the next stall begins. A stall that is already running counts only if the data directory is lost.
+    /// Resolves when the next stall begins. Ignores a stall that has already begun, unless the data directory is lost.
     async fn next_stall(&self) -> Stall {
         let mut stalls = self.stall.subscribe();
         let is_lost = || self.keyspace.server().directory_loss().is_some();
