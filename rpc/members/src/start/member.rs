@@ -77,8 +77,8 @@ pub(crate) fn lock(
 
     let mut records = OpenRecords::open_beside_corruption(directory, defect.filter(|defect| !defect.needs_new_id()))?;
     check_owner(&records, settings)?;
-    // A member that awaits a resync (a snapshot that replaces its data) had a state that differed from the quorum's.
-    // Keep reporting that difference in the metric, until the first comparison of states after the resync.
+    // `awaits_state` means that this member's data differed from the quorum's, and a snapshot is to replace it. Keep
+    // the metric for that difference set until the members next compare their data after that snapshot.
     let was_outvoted = records.store.awaits_state();
     metrics.peers.set_differs(was_outvoted);
     if records.directory.is_member() {

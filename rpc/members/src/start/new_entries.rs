@@ -1,6 +1,6 @@
 //! Removes the files that a start has created in a directory without data, if no cluster accepts the server.
 //!
-//! A member prepares its directory before it asks the others. Those files must not block a later restore, or an etcd.
+//! A member creates these files before it calls the others. Left behind, they would block a later restore, or an etcd.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -10,8 +10,8 @@ use storage::fs::FileSystem;
 use storage::wal::LocalWal;
 use tracing::{info, warn};
 
-/// The files and folders that a start creates, in the order of removal. The placeholders for etcd's `snap` and `wal`
-/// are removed before the identity file, because without that file they would stop the next start.
+/// The files and folders that a start creates, in the order of removal. The empty placeholders for etcd's `snap` and
+/// `wal` go before the identity file (the store's ids): left without it, they would make the next start fail.
 const PREPARED: [Entry; 7] =
     [Entry::SnapGuard, Entry::WalFolder, Entry::EtcdMember, Entry::Raft, Entry::Ballast, Entry::Identity, Entry::Lock];
 
@@ -58,7 +58,7 @@ impl NewEntries {
             drop(fs.remove_tree(&fixtures));
         }
         // Delete the WAL segments one by one, because their folder may be a mount point. They are all from this start:
-        // the identity file is new, and none is ever created beside an old WAL.
+        // it has created the identity file, which never happens in a directory that already has a WAL.
         let wal = Entry::Raft.path(&dir);
         for segment in fs.list(&wal).unwrap_or_default().iter().filter(|name| LocalWal::owns_file(name)) {
             drop(fs.remove(&wal.join(segment)));

@@ -1,4 +1,4 @@
-//! What each step of a start works with, and the last step of a single node.
+//! `Opening`, the inputs that all steps of a start share, and the last step of a single node, which opens its keyspace.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -52,8 +52,8 @@ impl Opening {
         self.progress.set_has_peers(false);
         let certificates = Arc::clone(&self.state.metrics.certificates);
         let open_port = || PeerPort::open(flags.member.as_ref().map_err(String::clone)?, &certificates);
-        // Opening the peer port may create a certificate in the directory. So only a new store opens the port this
-        // early; a directory with data is locked first.
+        // Opening the peer port may write a certificate into the directory, which is not locked yet. So only a new
+        // store opens the port here. Any other opens it below, once the keyspace holds the lock.
         let early_port = (flags.listens_alone() && new.is_some()).then(open_port);
         if let (Some(Ok(port)), Ok(settings)) = (&early_port, &flags.member) {
             self.await_calls(port, settings)?;
@@ -70,9 +70,8 @@ impl Opening {
             rearm_force(&self.dir)?;
         }
         if new == Some(Layout::Nested) {
-            // The nested layout keeps the files in `member/`, as a replacement for etcd. Store the name and peer URLs
-            // for later starts, because some installers of etcd pass the `--initial-` flags only while the directory is
-            // empty.
+            // The nested layout (files in `member/`) means that this server stands in for an etcd. Some installers of
+            // etcd pass the `--initial-` flags only while the directory is empty, so store the name and peer URLs.
             StoredRow::of(&row).write_if_chosen(&self.dir)?;
         }
         let row = match stored {

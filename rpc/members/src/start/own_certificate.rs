@@ -1,12 +1,12 @@
 //! Refuses the start of a member whose certificate the other members would refuse, because it is for another host.
 //!
-//! Up to 0.8.0, a cluster could run without that check. Such a member would start and be locked out, and a rolling
-//! upgrade would lose its quorum at the next member. The file `peers-checked` says what is known:
+//! Up to 0.8.0, members could admit a caller with such a certificate. After an upgrade that caller would start but be
+//! locked out, and upgrading the next member would lose the quorum. The file `peers-checked` says what is known:
 //!
 //! | the file | means | the start |
 //! |---|---|---|
 //! | is missing | the cluster may depend on wrong certificates | checks |
-//! | is empty | all callers of this member have passed under 0.8.0, but its own certificate may be the only wrong one | checks, unless a NAT may hide the member's address |
+//! | is empty | 0.8.0 found the certificates of this member's callers right, but its own may still be wrong | checks, unless a NAT may hide the member's address |
 //! | has a text | this member has started with the check, or was restored | does not check |
 
 use std::net::UdpSocket;

@@ -1,6 +1,5 @@
-//! How far a start has come, for probes, early calls and the supervisor.
-//!
-//! The probes are health probes, and the early calls are client requests that arrive before the server serves.
+//! The stage that a start has reached. It is reported to health probes, to the supervisor, and to clients that call
+//! before the server serves.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,7 +24,7 @@ pub enum StartStage {
     Inquiring,
     /// A server with `--rejoin` waits for a row of its own in the cluster's table of members. The text is the reason.
     AwaitingMemberEntry(String),
-    /// The start backs off before it retries a snapshot fetch, or asks again to be replaced by a new member.
+    /// The start pauses before it retries a snapshot fetch, or before it asks the leader to replace its member.
     Pausing,
     Copying {
         bytes: u64,

@@ -1,9 +1,9 @@
-//! Reports and deletes the old files that a replacement or a resync leaves behind.
+//! Reports and deletes the old files that remain when a new member or a snapshot replaces a member's data.
 //!
 //! A replaced member's files stay in `replaced/SECONDS/` for a week, or until a put needs their space. They are deleted
-//! only while the other members serve. They expire because they have old Secrets, and because an image without a shell
-//! offers no way to delete them. Files in `diverged/` may be the last copy of acknowledged writes: they raise an alert,
-//! and never expire.
+//! only while the other members serve. They expire because they contain old Kubernetes Secrets, and because in a
+//! container without a shell an operator cannot delete them. Files in `diverged/` may be the last copy of acknowledged
+//! writes: they raise an alert, and never expire.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -96,9 +96,9 @@ pub(crate) async fn expire_remains(fs: Arc<dyn FileSystem>, member: Arc<Membersh
 /// space. In both cases the cluster must be healthy.
 async fn await_end(member: &Membership, files: &ReplacedFiles) -> &'static str {
     loop {
-        // A member publishes its name in the table of members only after its state was compared with the others'. Until
-        // then the files must stay. `offer_space` may still announce their space as reclaimable, because the member has
-        // no clients yet, so no put can wait for that space.
+        // Keep the files until this member has published its name in the table of members, which it does only after its
+        // data was compared with the others'. `offer_space(true)` makes puts that lack space wait for the deletion.
+        // That is harmless before the name is published, because the member has no clients yet.
         let is_published = member.peers.own.is_published_in(&member.view().table);
         let is_corrupt = member.keyspace.status().alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt);
         let may_go = is_published && !is_corrupt && member.with_health_table(|table| table.do_others_serve());

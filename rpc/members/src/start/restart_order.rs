@@ -1,6 +1,5 @@
-//! What a member with a defect tells the process that replaces it, and which failures lead to such a restart.
-//!
-//! The member restarts itself, so the process that replaces it is its own next one.
+//! A member restarts itself to repair a defect. This file decides which failures lead to such a restart, and defines
+//! what the old process tells the new one.
 
 use std::path::Path;
 use std::time::Duration;
@@ -96,8 +95,8 @@ impl NodeFlags {
 
         let can_replace =
             || self.member.as_ref().is_ok_and(|settings| settings.start_flags().can_replace(&inspect(&RealFs, dir)));
-        // With an unused `--force-new-cluster`, the operator says that no other member can send a snapshot. A restart
-        // then cannot repair a corrupt database file.
+        // If `--force-new-cluster` is set and has not been applied yet, the operator says that the other members are
+        // lost. None can send a snapshot, so a restart cannot repair a corrupt database file.
         let is_forced = || {
             self.member.as_ref().is_ok_and(|settings| settings.force_new_cluster)
                 && MarkerFile(Entry::Forced).read(dir) == Ok(None)

@@ -1,7 +1,7 @@
-//! Makes a restored directory a member's, so that each member can restore the same snapshot by itself.
+//! Turns a restored directory into a member's data directory. Each member restores the same snapshot by itself.
 //!
-//! The id of the cluster follows from its initial members and from the restored state. Members that restored different
-//! snapshots thus belong to different clusters, and refuse each other. So does a member that was not restored.
+//! The cluster id is derived from the initial members and from the restored data. So a member that has restored another
+//! snapshot, or none, belongs to another cluster, and the others refuse it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -49,8 +49,8 @@ impl MemberEntry {
         self.take_recovered(dir, None, options, environment)
     }
 
-    /// Like `take`. If `recovered` is set, the cluster raises its revision above that of the recovered state before it
-    /// serves.
+    /// Like `take`. `recovered` is the revision and time of the restored data. If it is set, the cluster raises its
+    /// revision above that one before it serves.
     pub fn take_recovered(
         &self,
         dir: &Path,

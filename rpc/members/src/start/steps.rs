@@ -134,7 +134,7 @@ impl<'a> Start<'a> {
             if matches!(error, StartError::CannotJoin(_)) {
                 new_entries.remove(fs.as_ref());
             }
-            // Warn here, because a failed open does not log the upgrades that it has already applied to the files.
+            // The failed start has upgraded the files' format. Warn here, because only a successful open logs that.
             if was_old && !storage::upgrade::is_due(fs.as_ref(), &dir) {
                 warn!("the start has failed after it began to upgrade the files; 0.8.0 opens them, and 0.5.0 does not");
             }
@@ -245,9 +245,9 @@ impl<'a> Start<'a> {
             }
             StartStep::Prepare(LogStep::CheckForce) => self.facts.may_force = !is_force_spent(dir)?,
             StartStep::Prepare(step) => {
-                // These two steps begin an empty store, so check for missing etcd data before they run. Members that
-                // have migrated from etcd may refuse this one during the step, and the check's warning then explains
-                // why.
+                // `Bootstrap`, and `TakeMemberEntry` in a new cluster, begin an empty store. Check first whether etcd
+                // data was expected here. If the others have migrated from etcd, they may refuse this member during the
+                // step, and the check's warning then explains why.
                 let member_entry = self.flags.member.as_ref().ok().and_then(|settings| settings.member_entry.as_ref());
                 if step == LogStep::Bootstrap
                     || (step == LogStep::TakeMemberEntry && member_entry.is_some_and(MemberEntry::is_in_new_cluster))

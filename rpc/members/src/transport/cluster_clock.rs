@@ -1,6 +1,7 @@
-//! The time of day as most members have it, so that one wrong clock does not move the timestamps of kept history.
+//! The time of day as most members have it. Kept history (old versions of keys that outlive compaction) is dated and
+//! expired by this time, so that one wrong clock does not affect it.
 //!
-//! A cluster sets its time back only after most of its clocks have been behind that time for 4 seconds.
+//! The store's time is set back only after most members' clocks have been behind it for 4 seconds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,14 +13,14 @@ use storage::{Clock, MemberId};
 
 /// A clock whose time of day is the median of this machine's and the other members'.
 ///
-/// With an even number of clocks, it takes the earlier of the two middle values. The timestamps of kept history go back
-/// only if the later middle value is behind them too, so one slow clock does no harm. A member with a leader has
-/// received a peer's time, so it knows a second clock before it writes its first WAL frame.
+/// With an even number of clocks, `wall_ms` is the earlier of the two middle values, and `latest_wall_ms` the later.
+/// The store's time is set back only if the later one is behind it, so one slow clock does no harm. With several
+/// voters, a member that has a leader has received a peer's time, so it never dates a write by its own clock alone.
 #[derive(Debug)]
 pub(crate) struct ClusterClock {
     own: Arc<dyn Clock>,
     readings: Mutex<BTreeMap<MemberId, ClockReading>>,
-    /// True while this member waits to learn a second clock. The time is 0 meanwhile, so no kept history expires.
+    /// True until this member knows another member's clock. `wall_ms` is 0 meanwhile, so no kept history expires.
     is_unconfirmed: AtomicBool,
 }
 
@@ -34,7 +35,7 @@ struct ClockReading {
     is_prompt: bool,
 }
 
-/// A reading that is older than this cannot set the time of kept history back.
+/// A reading that is older than this is no evidence for setting the store's time back.
 const FRESH: Duration = Duration::from_secs(3);
 
 impl ClusterClock {
@@ -53,7 +54,7 @@ impl ClusterClock {
         self.is_unconfirmed.store(false, Ordering::Relaxed);
     }
 
-    /// Like `learn`, for a reading that may be seconds late. It never replaces a prompt reading.
+    /// Like `learn`, for a reading that may be seconds late. It never replaces a reading that `learn` has recorded.
     pub(crate) fn learn_roughly(&self, member: MemberId, wall_ms: u64) {
         let mut readings = self.readings.lock();
         if readings.get(&member).is_none_or(|known| !known.is_prompt) {

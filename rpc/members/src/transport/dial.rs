@@ -86,7 +86,8 @@ fn socket_path(url: &str) -> Option<&str> {
 }
 
 /// A channel that connects when needed, and reconnects after a failure. It drops a silent connection after three
-/// election timeouts (61 for entries): TCP alone would take minutes to find a healed network. Errors are one line.
+/// election timeouts (61 for `Lane::Entries`), because after a network partition TCP alone would take minutes to
+/// resume. Errors are one line.
 pub fn channel(url: &str, trust: &PeerTrust, election: Duration, lane: Lane) -> Result<Channel, String> {
     let address = PeerAddress::new(url, trust, election)?;
     let endpoint = Endpoint::from(address.request_uri())
@@ -110,13 +111,13 @@ pub(super) fn host(uri: &Uri) -> &str {
     uri.host().unwrap_or_default().trim_matches(['[', ']'])
 }
 
-/// Returns how long a connection may go without a keep-alive before it counts as dead. Unlike HTTP/2 pings, keep-alives
-/// never wait behind other data.
+/// Returns how long a response may go without a keep-alive (`PeerAnswer::Listening`) before its connection counts as
+/// dead. Unlike HTTP/2 pings, keep-alives never wait behind other data.
 pub(crate) fn silence_max(settings: &MemberSettings) -> Duration {
     6 * settings.election.max(Duration::from_secs(1))
 }
 
-/// Sends a question, and waits for the first packet of the answer.
+/// Sends the request `question`, and returns the first message of the response, and the stream of the rest.
 pub async fn ask(
     channel: Channel,
     greeting: PeerGreeting,
@@ -127,7 +128,7 @@ pub async fn ask(
     Ok((rest.next(LARGE_BYTES).await?, rest))
 }
 
-/// Sends a question, and returns the stream of answer packets as soon as the response headers have arrived.
+/// Sends the request `question`, and returns the response's stream of messages as soon as its headers have arrived.
 pub(super) async fn call(
     channel: Channel,
     greeting: PeerGreeting,

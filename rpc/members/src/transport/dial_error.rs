@@ -20,8 +20,8 @@ pub enum DialError {
 }
 
 impl DialError {
-    /// Classifies a transport error by its text; no other file does so. TLS 1.3 refuses a caller's certificate only
-    /// after the handshake, and the HTTP/2 library keeps at most the text of that I/O error.
+    /// Classifies a transport error by its text. TLS 1.3 refuses a caller's certificate only after the handshake, so
+    /// that error passes through the HTTP/2 library, which keeps at most its text. Only this file matches such texts.
     pub(super) fn of_transport(error: &dyn std::error::Error) -> DialError {
         let cause = crate::protocol::first_cause(error);
         let is_closed = |text: &&str| cause.to_lowercase().contains(text);

@@ -1,4 +1,4 @@
-//! Serves the peer URLs: it reads each request's greeting and question, and sends the answer of a handler.
+//! Serves the peer URLs: it reads who calls (the greeting) and what for (the question), and sends a handler's answer.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,10 +2,10 @@
 //!
 //! - The thread that makes a small Raft message also writes it to the socket, with `h2` (`lane_stream.rs`,
 //!   `eager_task.rs`). The task that reads a message hands it to Raft.
-//! - A connection is dropped if it reaches another member, or if a probe fails on it.
+//! - A connection is dropped if it reaches a member other than the intended one, or if a probe fails on it.
 //! - A connection on which nothing arrives for six election timeouts, and 6 s at least, is opened anew. A snapshot
 //!   transfer then starts over.
-//! - Calls use the loaded certificates, so an invalid new file breaks none.
+//! - Calls use the certificates that were last loaded successfully, so an invalid new certificate file breaks no call.
 //! - Members keep their connections open, so an election needs no TLS handshake.
 //! - While DNS fails, calls go to a peer's last known address.
 //! - If its peers cannot dial a member, it replicates over connections that it opens itself. This does not work while

@@ -1,4 +1,4 @@
-//! Questions to members from a caller that is not a member, such as `resize` or a server with `--rejoin`.
+//! Requests to members from a caller that is not a member, such as `sternpost resize` or a server with `--rejoin`.
 
 use std::time::Duration;
 
@@ -14,12 +14,12 @@ use crate::protocol::{
 };
 use crate::settings::{MemberSettings, PeerTrust};
 
-/// The time limits of a question and of a membership change, in election timeouts. A change takes longer, because the
-/// leader calls a replacing server back, and checks that the voters that the change needs answer.
+/// The time limits of a query and of a membership change, in election timeouts. A change takes longer, because the
+/// leader first calls the server that is to replace a member, and the voters that the change needs.
 const QUESTION_ELECTIONS: u32 = 3;
 const CHANGE_ELECTIONS: u32 = 10;
 
-/// A client of the peer protocol for a caller that is not a member. It connects anew for each question, so that it uses
+/// A client of the peer protocol for a caller that is not a member. It connects anew for each request, so that it uses
 /// a host name's current address. Errors are one line.
 #[derive(Clone, Copy)]
 pub(crate) struct Outsider<'a> {
@@ -86,7 +86,7 @@ impl<'a> Outsider<'a> {
         self.ask_who_is_at_as(PeerGreeting::default(), urls).await
     }
 
-    /// Like `ask_who_is_at`, but with a member's greeting.
+    /// Like `ask_who_is_at`, but calls in the name of the member whose ids are in `greeting`.
     pub(crate) async fn ask_who_is_at_as(self, greeting: PeerGreeting, urls: &[String]) -> Result<Occupant, String> {
         match self.ask(urls, greeting, &PeerQuestion::Members, QUESTION_ELECTIONS).await? {
             PeerAnswer::Members(report) => Ok(Occupant::Member(report)),

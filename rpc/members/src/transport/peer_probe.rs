@@ -34,7 +34,7 @@ impl PeerProbe {
             .unwrap_or_else(|error| PeerProbe::Silent(error.to_string()))
     }
 
-    /// Classifies a failure after connecting. TLS errors are `InvalidData` or `Other`, which the OS never returns.
+    /// Turns a TLS error into `Untrusted`. Its kind is `InvalidData` or `Other`, which errors of the OS never have.
     fn of_tls_failure(error: io::Error) -> io::Result<PeerProbe> {
         match error.kind() {
             ErrorKind::InvalidData | ErrorKind::Other => Ok(PeerProbe::Untrusted(error.to_string())),

@@ -46,7 +46,8 @@ impl Bootstrap<'_> {
         }
         let time_limit = if self.records.can_go_on()? { Duration::ZERO } else { FETCH_TIMEOUT };
         match self.fetch(self.records.store.table(), &order.heard_urls, time_limit) {
-            // Start anyway: the others may need this member's vote. The leader will report again that it is behind.
+            // Start without the snapshot: the others may need this member's vote. If this member is still behind, the
+            // leader will tell it so again.
             Err(StartError::Refused(why)) if self.records.can_go_on()? => warn!("{why}"),
             Err(StartError::Refused(why)) if order.defect == Defect::CorruptFile => {
                 return Err(StartError::Refused(format!(
@@ -99,7 +100,8 @@ impl Bootstrap<'_> {
     }
 
     fn pause(&self, pause: Duration) {
-        // Set the metric for `diverged/` now: its alert must not wait for a snapshot that may never come.
+        // Count the folders in `diverged/`, which may hold writes that the cluster lacks. Set that metric now, so that
+        // its alert fires even if no snapshot ever arrives.
         if let Ok(folders) = DivergedFiles::of(&RealFs, self.dir).list() {
             self.metrics.peers.set_diverged_folders(folders.len());
         }
@@ -109,8 +111,8 @@ impl Bootstrap<'_> {
     }
 
     /// Asks the other members, and updates `known` with the leader and the newest table of members. If none reports a
-    /// leader, also asks at `heard_urls` and at the URLs in `--initial-cluster`, which finds members that have moved or
-    /// were replaced.
+    /// leader, the members may have moved or been replaced. It then also asks at the URLs in `--initial-cluster`, and
+    /// at `heard_urls`, which other members gave as their own before this one restarted.
     fn survey(&self, known: &mut ClusterReport, heard_urls: &[String]) -> Result<(), StartError> {
         let inquiry = self.inquiry();
         let others = inquiry.others(&known.table);
@@ -174,8 +176,7 @@ impl Bootstrap<'_> {
     /// files are deleted. Checking first avoids a transfer that fails at its end.
     fn lack_of_space(&self, source: &PeerAddress) -> Result<Option<String>, StartError> {
         let reply = self.inquiry().ask(source, &PeerQuestion::StateBytes, self.settings.election)?;
-        // If `source` does not tell the size, skip the check. `fetch_from` notices a failing source at its next
-        // question.
+        // If `source` does not tell the size, skip the check. If it is down, the next request of `fetch_from` fails.
         let Ok(PeerReply { first: PeerAnswer::StateBytes(needed), .. }) = reply else { return Ok(None) };
         let directory = &self.records.directory;
         if directory.room_to_receive()? < needed {
@@ -213,7 +214,7 @@ impl Bootstrap<'_> {
         });
 
         let received = match to.install(point, chunks) {
-            // Free space for a retry: the installed file needs a little more than the snapshot's size.
+            // The installed file is a little larger than the size that `lack_of_space` checks. Free space for a retry.
             Err(Error::NoSpace) => to.directory.remove_orphaned_values().and(Err(Error::NoSpace)),
             other => other,
         };

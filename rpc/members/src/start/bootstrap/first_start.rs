@@ -1,4 +1,4 @@
-//! The first start of a directory as a member's: it bootstraps a cluster, joins one, or converts a single node.
+//! A member's first start: it bootstraps a cluster, joins one, or turns a single node into a cluster of one.
 
 use std::time::Duration;
 
@@ -68,8 +68,8 @@ impl Bootstrap<'_> {
             // A failed call is no error here, because that member may start later.
             let reply = self.inquiry().ask(&other, &PeerQuestion::Members, settings.election)?;
             if let Ok(PeerReply { first: PeerAnswer::Refused(PeerRefusal::OtherCluster), .. }) = reply {
-                // This initial member has another cluster id, because its flags differ. Go on with a warning only if it
-                // has no data, and the remaining members still form a quorum.
+                // `other` has another cluster id, because its flags differ. Go on with a warning only if `other` has no
+                // data, and the remaining initial members still form a quorum.
                 strays.push(other.id);
                 if !table.majority(|id| !strays.contains(&id)) || !self.inquiry().is_founding_at(&other.url) {
                     return Err(self.other_cluster(&table, &other));
@@ -90,7 +90,7 @@ impl Bootstrap<'_> {
                 reply,
                 Ok(PeerReply { first: PeerAnswer::Members(ClusterReport { leader: Some(_), .. }), .. })
             );
-            // Check whether an etcd runs there. An etcd ends our call at once, so skip the check after a timeout.
+            // If the call has failed, check whether `other` is an etcd. A timeout rules that out: etcd answers at once.
             let probe = || Handle::current().block_on(PeerProbe::of(&other.url, &settings.trust, settings.election));
             if reply.is_err_and(|why| why != DialError::TimedOut) && probe() == PeerProbe::Etcd {
                 return Err(StartError::CannotJoin(format!(
@@ -101,9 +101,9 @@ impl Bootstrap<'_> {
                 )));
             }
         }
-        // An initial member that starts late may find the backup of its own cluster, which is harmless if that cluster
-        // runs. But remains of a store in its directory are older than that cluster. With such remains, the member
-        // starts only if the others have elected a leader without it.
+        // `bootstrap_refusal` is set if a backup or leftover files show an earlier store. If another initial member
+        // runs, this one is merely late, and the backup may be their new cluster's. Leftover files cannot be from that
+        // cluster. With them, this member starts only if the others have elected a leader without it.
         let is_late = if remains_of_store(&RealFs, self.dir).is_some() { is_led } else { is_running };
         if let Some(why) = settings.bootstrap_refusal.as_ref().filter(|_| !is_late) {
             return Err(StartError::CannotJoin(why.clone()));

@@ -1,13 +1,14 @@
 //! `--force-new-cluster`: it removes the other members once, and only if their quorum is lost.
 //!
-//! The others may have acknowledged writes that this member lacks, so its revision is raised. That changes two files:
-//! Raft's log drops the other members, and the database file is marked for the raise. The file `forced` records that
-//! this has begun. So after a crash in between, the next start adds the mark, with or without the flag.
+//! The others may have acknowledged writes that this member lacks. So its revision is raised, to avoid reusing theirs.
+//! That changes two files: Raft's log drops the other members, and the database file gets a mark that requests the
+//! raise. The file `forced` is written first, so after a crash in between, the next start adds the mark, with or
+//! without the flag.
 //!
 //! A single node has no other members, but its directory may be an old copy. So the flag raises its revision once too.
 //!
-//! Once used, the flag is *spent*: the file `forced` disables it. That file ends with its own file id. So a copy of the
-//! directory does not match, and the flag works again there.
+//! Once used, the flag is *spent*: the file `forced` disables it. That file ends with its own `FileId`, which the file
+//! system does not preserve in a copy. So the flag works again in a copy of the directory.
 
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
@@ -93,20 +94,20 @@ pub(crate) fn refuse_if_quorum_answers(
     )))
 }
 
-/// Records in the file `forced` that `--force-new-cluster` has begun. Also leaves the backup's current timeline, so
-/// that the forced store does not continue the old one's backup. Call this before the other members are removed.
+/// Records in the file `forced` that `--force-new-cluster` has begun. Also makes the backup begin a new timeline, so
+/// that the forced store does not append to the old store's backup. Call this before the other members are removed.
 pub(crate) fn begin_force(dir: &Path) -> Result<(), StartError> {
     rpc_state::backup::timeline_file::leave_timeline(dir)?;
     Ok(MarkerFile(Entry::Forced).write(dir, BEGUN)?)
 }
 
-/// True if `--force-new-cluster` has begun, and has yet to raise the revision or to mark the store for that raise.
+/// True if `--force-new-cluster` has begun, and has yet to raise the revision or to request that in the database file.
 pub(crate) fn is_force_begun(dir: &Path) -> Result<bool, StartError> {
     Ok(MarkerFile(Entry::Forced).read(dir)?.is_some_and(|text| text == BEGUN))
 }
 
-/// Disables `--force-new-cluster` until a start omits the flag. Otherwise a later start could mistake members that are
-/// booting for lost ones, and remove them.
+/// Disables `--force-new-cluster` until a start omits the flag. Otherwise a flag left in the configuration would remove
+/// the other members at any later start at which they happen to be down.
 pub(crate) fn spend_force(dir: &Path) -> Result<(), StartError> {
     MarkerFile(Entry::Forced).write(dir, SPENT)?;
     append_id(&MarkerFile(Entry::Forced).path(dir));
@@ -127,9 +128,8 @@ fn append_id(path: &Path) {
     }
 }
 
-/// Begins `--force-new-cluster` if the start has `found` a single node's directory, and the flag is not spent. For any
-/// other directory it only marks the flag as spent: there is nothing to force, and a later start must not force it
-/// either.
+/// Begins `--force-new-cluster` if the directory held a single node's data (`found`), and the flag is not spent. For
+/// any other directory it only marks the flag as spent: there is nothing to force now, or at a later start.
 pub(crate) fn force_once(dir: &Path, found: &Contents) -> Result<(), StartError> {
     if *found != Contents::Single {
         return spend_force(dir);

@@ -1,4 +1,4 @@
-//! Questions to other members before raft runs.
+//! Sends requests of the peer protocol (`PeerQuestion`) to other members, before this member's Raft has started.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,7 +18,7 @@ use crate::start_error::StartError;
 use crate::transport::dial;
 use crate::transport::dial_error::DialError;
 
-/// Sends questions in the name of one member. Its methods block, and need a runtime.
+/// Sends requests to other members under this member's ids. Its methods block, and need a runtime.
 pub(crate) struct Inquiry<'a> {
     pub(crate) settings: &'a MemberSettings,
     pub(crate) own: &'a PeerGreeting,
@@ -33,7 +33,7 @@ pub(super) struct PeerAddress {
     table: Rc<MemberTable>,
 }
 
-/// The response to one question: its first packet, and the stream of any further packets.
+/// The response to one request: its first message, and the stream of any further messages.
 pub(super) struct PeerReply {
     pub(super) first: PeerAnswer,
     pub(super) rest: PacketStream,
@@ -76,8 +76,8 @@ impl Inquiry<'_> {
         question: &PeerQuestion,
         time_limit: Duration,
     ) -> Result<OfOneUrl<PeerReply>, StartError> {
-        // Send 0 as the edition (version) of the table of members. A receiver accepts an unknown caller with a newer
-        // edition, and this start may only have heard of `to.table` from another member.
+        // Send 0 as the edition (version) of the table of members, because a higher edition than its own makes the
+        // receiver accept a caller that it does not list. `to.table` may come from a peer, so it must not count.
         let greeting = PeerGreeting { edition: 0, ..self.own.addressed(to.id, &to.table, &self.settings.token) };
         let reply = self.call(&to.url, greeting, question, time_limit);
         if let Ok(PeerReply { first: PeerAnswer::Refused(refusal), .. }) = &reply
@@ -100,15 +100,15 @@ impl Inquiry<'_> {
         self.call(url, PeerGreeting::default(), &PeerQuestion::Members, 3 * self.settings.election)?.into_report()
     }
 
-    /// True if the member at a URL is still bootstrapping: it has no data, and has never had a leader together with
-    /// another member. It may belong to any cluster.
+    /// True if the member at `url`, of any cluster, is still bootstrapping. That means that it has no data, and either
+    /// has always been alone, or sees no leader and no membership change yet.
     pub(super) fn is_founding_at(&self, url: &str) -> bool {
         let reply = self.call(url, PeerGreeting::default(), &PeerQuestion::IsFounding, 3 * self.settings.election);
         matches!(reply, Ok(PeerReply { first: PeerAnswer::IsFounding(true), .. }))
     }
 
     /// True if `table` comes from a member that was started with `--force-new-cluster` by mistake, while a quorum went
-    /// on without it. Such a table has the highest edition, but must be ignored.
+    /// on without it. Such a table has the highest version number, but must be ignored.
     pub(super) fn is_overruled(&self, table: &MemberTable) -> bool {
         table.removed.contains(&self.own.from) && self.overruled().iter().any(|id| table.members.contains_key(id))
     }
@@ -124,8 +124,8 @@ impl Inquiry<'_> {
         question: &PeerQuestion,
         time_limit: Duration,
     ) -> OfOneUrl<PeerReply> {
-        // Use the long ping timeout of `Lane::Entries` for a snapshot, because the answer to an HTTP/2 ping waits
-        // behind the snapshot's data.
+        // For a snapshot, use the long ping timeout of the connections for log entries, because the answer to an HTTP/2
+        // ping waits behind the snapshot's data.
         let lane = if matches!(question, PeerQuestion::State) { Lane::Entries } else { Lane::Signals };
         within(time_limit, async {
             let channel = dial::channel(url, &self.settings.trust, self.settings.election, lane)?;

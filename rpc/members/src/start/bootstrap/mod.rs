@@ -42,7 +42,7 @@ pub struct OpenRecords {
 
 impl OpenRecords {
     pub fn open(directory: MemberDirectory) -> Result<OpenRecords, StartError> {
-        // Read the database file first. `open_records` would report its corruption with the advice for a corrupt log.
+        // Read the database file first. If it is corrupt, `open_records` fails too, but with advice for a corrupt log.
         directory.flushed()?;
         let log = directory.open_records().map_err(error_of_log)?;
         OpenRecords::on(directory, log, None)
@@ -81,7 +81,7 @@ impl OpenRecords {
         LogState::of(&self.directory, &self.store)
     }
 
-    /// True if the Raft log continues the database file, so that the member can start without a snapshot.
+    /// True if the Raft log has all entries that the database file lacks, so that the member needs no snapshot.
     fn can_go_on(&self) -> Result<bool, Error> {
         Ok(self.state()? == LogState::Whole)
     }

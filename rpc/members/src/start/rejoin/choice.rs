@@ -1,8 +1,8 @@
-//! What a server without a member entry does, given the answers of the others.
+//! Decides from the other servers' answers how a server with `--rejoin` and without usable data becomes a member.
 //!
 //! It bootstraps, joins, replaces a member or waits. A member entry is a cluster id, member id and table of members.
 //!
-//! The member whose name sorts first bootstraps the cluster, unless a running cluster calls it before. A server whose
+//! The server whose name sorts first bootstraps the cluster, unless a running cluster has called it. A server whose
 //! `--initial-cluster` lists other members never joins the cluster of a caller that is not listed there.
 
 use cluster::MemberTable;
@@ -25,8 +25,8 @@ pub(super) struct Neighbour {
 pub(super) enum Choice {
     /// Bootstrap a new cluster with the cluster id, member id and initial members in this entry.
     Bootstrap(MemberEntry),
-    /// Join under the member id in this entry, without a membership change. The id was made for this directory, or is
-    /// that of a newly added second voter, without which the cluster has no quorum.
+    /// Join under the member id in this entry, without a membership change. Either the id is derived from this
+    /// directory's random id, or it is that of a newly added second voter, without which the cluster has no quorum.
     Take(MemberEntry),
     /// `member add` has added the learner `old` at this server's peer URLs. Join as `old` if no other directory has run
     /// under that id; otherwise ask the leader to replace `old` with `new`.
@@ -76,7 +76,7 @@ impl Applicant<'_> {
         let seed = IdSeed(self.own.seed);
         let new = seed.id(role, table);
         let is_added_by_hand = !is_marked(old) && table.published(old).is_none();
-        // Until a newly added second voter runs, the cluster has no quorum, so no leader can swap that voter.
+        // Until a newly added second voter runs, the cluster has no quorum, so no leader can replace that voter's id.
         let is_second_voter = role == Role::Voter && table.voters().count() == 2 && table.edition > 0;
         let is_awaited = self.joins && is_added_by_hand && is_second_voter;
         match cluster.leader {

@@ -14,7 +14,7 @@ use crate::protocol::{ClusterReport, EntryChange, Login};
 use crate::settings::PeerTrust;
 use crate::transport::outsider::{ChangeFailure, Occupant, Outsider};
 
-/// The servers' default election timeout. Here it only scales the time that a question may take.
+/// The servers' default election timeout. Here it is only the unit of the requests' time limits.
 const ELECTION: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(250);
 /// A cluster counts as absent if none of its host names has resolved for this long.

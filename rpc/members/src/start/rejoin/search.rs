@@ -1,4 +1,4 @@
-//! The start of a server with an empty or unusable directory: it asks the others until it has a member entry.
+//! `--rejoin` for an empty or unusable directory: asks the other servers until this one has a place in a cluster.
 
 use std::time::{Duration, Instant};
 
@@ -45,8 +45,8 @@ pub(crate) fn replace(
     let lock = environment.fs.lock_unsigned(&Entry::Lock.path(dir), "a replacement by process");
     let _lock = lock.map_err(|error| Error::io(format!("lock {}", dir.display()), &error))?;
 
-    // Write the start ban (the file `never-vote`) now, in case a full volume refused it before the restart. The ban
-    // records the divergence, so the old files are moved to `diverged/`, where they never expire.
+    // Write the file `never-vote` now, in case a full volume kept the previous process from doing so. It records the
+    // divergence, so that `set_aside` moves the old files to `diverged/`, where they never expire.
     if order.has_diverged && !state.has_lost_log {
         StartBan::impose(environment.fs.as_ref(), dir, &order.reason)?;
     }
@@ -171,7 +171,7 @@ impl EntrySearch<'_> {
     }
 
     /// Asks each other member in `--initial-cluster` which cluster it belongs to, if any. If that flag lists no other
-    /// member, asks the members that have called this server instead, because its flags may be older than its cluster.
+    /// member, the cluster may have grown since it was set, so this asks the members that have called this server.
     async fn ask_around(&self) -> Vec<Neighbour> {
         let listed = &self.settings.initial_cluster;
         let mut questions = Vec::new();
@@ -216,8 +216,8 @@ impl EntrySearch<'_> {
         Ok((member_entry, false))
     }
 
-    /// True if the leader knows of no directory that has run as the learner `id`. To find out, this greets the leader
-    /// as `id`: the leader would refuse that greeting if it knew such a directory.
+    /// True if the leader knows of no data directory that has run as the learner `id`. To find out, this calls the
+    /// leader in the name of `id`: the leader would refuse that call if it knew such a directory.
     async fn is_unheard(&self, cluster: &ClusterReport, id: MemberId) -> bool {
         let Some(leader) = cluster.leader else { return false };
         let greeting = PeerGreeting { cluster: cluster.id, from: id, to: leader, ..PeerGreeting::default() };

@@ -1,6 +1,6 @@
-//! Serves the peer URLs of a server without a member entry, to describe the server and to notice a cluster's calls.
+//! Serves the peer URLs of a server with `--rejoin` that is not a member yet, and notices if a running cluster calls.
 //!
-//! Such a server is not a member yet. It tells callers its name, its flags and the seed of its member id.
+//! The server tells callers its name, its flags, and the random number from which its member id is derived.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ pub(super) struct VacantPort {
     handler: Arc<VacantHandler>,
     listener: PeerListener,
     opened: Instant,
-    /// The time within which a running cluster that lists these URLs would call. An older call no longer counts.
+    /// A running cluster with a member at these URLs calls at least once in this time. Older calls no longer count.
     silence: Duration,
 }
 

@@ -21,20 +21,20 @@ impl Peers {
         else {
             known.callers.insert(0, (caller.incarnation, Instant::now()));
             known.callers.truncate(CALLERS_MAX);
-            // Probe the caller now, because it becomes ready only once it has been called.
+            // This is a new process. Probe it now, because it waits for the voters' calls before it becomes ready.
             known.wake.notify_one();
             return None;
         };
 
-        // Only a probe after the first call counts: an earlier one may have reached the caller's predecessor.
+        // Only a probe after the caller's first call counts: an earlier one may have reached the member's last process.
         let is_fresh = known.probed.is_some_and(|begun| begun > *first_call);
         let is_other = known.answer.incarnation.is_some_and(|at_url| Some(at_url) != caller.incarnation)
             || known.answer.reception == Reception::Refuses(PeerRefusal::Vacant);
         (is_fresh && is_other && caller.incarnation.is_some()).then_some(PeerRefusal::Duplicate)
     }
 
-    /// The grace period for leases that a member has announced. `None` unless the same process has answered the last
-    /// probe: a member that restarts may have other flags.
+    /// The time that the member `id`, as a new leader, adds to every lease. `None` unless the process that announced it
+    /// has also answered the last probe: a member that restarts may have other flags.
     pub(crate) fn lease_grace_of(&self, id: MemberId) -> Option<Duration> {
         let known = self.known();
         let known = known.get(&id)?;

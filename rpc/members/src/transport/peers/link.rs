@@ -1,4 +1,4 @@
-//! The streams of raft's messages to one member: two connections, so that no heartbeat waits behind entries.
+//! Sends Raft's messages to one member over two connections, or *lanes*, so that no heartbeat waits behind log entries.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -86,15 +86,15 @@ impl Peers {
         move |to, messages| {
             let link = self.return_path(to).map_or_else(|| self.link_to(to, &runtime), Arc::new);
             let (entries, signals): (Vec<_>, _) = messages.into_iter().partition(PeerMessage::belongs_with_entries);
-            // Drop entries until a call has reached this process at its peer URLs. A process on a copy of the only
-            // voter's directory elects itself, and must not overwrite the log of a learner.
+            // Drop log entries until a call has reached this process at its peer URLs. Until then it may be running on
+            // a copy of the only voter's directory. It would elect itself, and overwrite the log of a learner.
             let has_sent_entries = if self.was_reached() { link.entries.send(entries) } else { entries.is_empty() };
             link.signals.send(signals) && has_sent_entries
         }
     }
 
-    /// Returns the two lanes to the member `to`, and opens them if necessary. The probes keep them open to each member,
-    /// so that an election needs no handshake.
+    /// Returns the two lanes to the member `to`, and opens them if necessary. Each answered probe calls this too, so
+    /// that the lanes are already open at an election, which then needs no handshake.
     pub(super) fn link_to(self: &Arc<Self>, to: MemberId, runtime: &Handle) -> Arc<Lanes> {
         let mut links = self.links.0.lock();
         links.retain(|_, (_, task)| !task.is_finished());

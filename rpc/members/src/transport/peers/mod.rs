@@ -1,4 +1,4 @@
-//! Outgoing connections to each other member: two for Raft's messages, and a third for questions and probes.
+//! Outgoing connections to each other member: two for Raft's messages, and a third for probes and other requests.
 
 mod callers;
 mod link;
@@ -62,17 +62,17 @@ pub(crate) struct KnownPeer {
     probed: Option<Instant>,
     /// The answer to the last probe.
     answer: Probed,
-    /// True if the member's clock differed from this machine's in the last prompt answer.
+    /// True if the member's clock differed from this machine's at the last probe with a short round trip.
     has_other_time: bool,
     /// Notified to probe the member at once, without waiting for the next interval.
     wake: Arc<Notify>,
     /// The latest processes that have called with the member's id, newest first. Each has its incarnation (a random id
     /// of the process) and the time of its first call.
     callers: Vec<(Option<u64>, Instant)>,
-    /// True if it keeps reporting that it cannot call this member.
+    /// True if the member keeps answering probes with the report that it cannot call this one.
     cannot_call: bool,
-    /// The queues of Raft messages, by lane, that the member fetches over its own connections because it cannot be
-    /// dialled; see `return_path.rs`.
+    /// The queues of Raft messages that the member fetches over its own two connections, because it cannot be dialled;
+    /// see `return_path.rs`.
     collected: BTreeMap<Lane, mpsc::Sender<PeerMessage>>,
     collected_questions: return_questions::CollectedQuestions,
     questions: Option<(String, Channel)>,

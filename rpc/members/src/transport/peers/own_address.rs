@@ -1,8 +1,8 @@
 //! Keeps a copy of a member's directory from taking that member's place.
 //!
-//! A copy has the member's ids, and often its flags. But the member's peer URLs lead to another machine. So a process
-//! neither fetches Raft messages over its own connections nor sends log entries until a call has reached it at those
-//! URLs. Usually another member calls first. If none can, as during a switch to TLS, the process calls the URLs itself.
+//! A copy has the member's ids, and often its flags. But the peer URLs still lead to the original. So a process neither
+//! fetches Raft messages over its own connections nor sends log entries until a call has reached it at those URLs.
+//! Usually another member calls first. If none can, as during a switch to TLS, the process calls the URLs itself.
 
 use std::sync::atomic::Ordering;
 
@@ -29,10 +29,10 @@ impl Peers {
         self.was_reached.load(Ordering::Relaxed)
     }
 
-    /// Returns true if a call has reached this process at its member's peer URLs. The member `other` cannot call it, so
-    /// it calls those URLs itself if necessary. If they do not lead here, it stops this process, provided that the
-    /// flags name other peer URLs and `other` has a leader. Otherwise it keeps running, because it may only be waiting
-    /// for DNS.
+    /// Returns true if a call has reached this process at its member's peer URLs. `other` is a member that cannot call
+    /// this one, so this process calls those URLs itself if necessary. If that call does not arrive, the process stops,
+    /// provided that its flags name other peer URLs and `other` has a leader. Otherwise it keeps running, because DNS
+    /// may not point to it yet.
     pub(super) async fn confirm_own_address(&self, other: MemberId) -> bool {
         if self.was_reached() {
             return true;

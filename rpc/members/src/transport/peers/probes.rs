@@ -54,7 +54,7 @@ impl Peers {
             for id in probes.keys().copied().filter(|id| !members.contains_key(id)).collect::<Vec<_>>() {
                 probes.remove(&id).iter().for_each(AbortHandle::abort);
             }
-            // Repeat this in each round, because a probe that was running at the removal sets the member's gauge again.
+            // Drop the metrics of removed members in every round, because a probe still in flight may set them again.
             removed.iter().for_each(|id| self.metrics.peers.forget(self.own.from, *id));
             while tasks.try_join_next().is_some() {}
 
@@ -106,7 +106,7 @@ impl Peers {
     }
 
     /// Probes the member `id` for ever. While that member cannot call this one, also fetches its Raft messages and
-    /// questions over connections opened from here.
+    /// other requests over connections opened from here.
     async fn probe_and_collect(self: Arc<Self>, id: MemberId) -> Infallible {
         let (collects, told) = watch::channel(false);
         tokio::select! {
@@ -199,7 +199,7 @@ impl Peers {
         known.answer.report.clone()
     }
 
-    /// Records a member's clock, and warns if it differs. A slow answer counts only as a rough reading.
+    /// Records a member's clock, and warns if it differs. A slow answer is recorded as imprecise, and never warns.
     fn read_clock(&self, id: MemberId, wall_ms: u64, round_trip: Duration) {
         if round_trip > Duration::from_millis(CLOCKS_APART_MS / 2) {
             return self.clock.learn_roughly(id, wall_ms);

@@ -1,6 +1,6 @@
-//! The *return path* for Raft's messages: a member that cannot be called *collects* them as the answer to its own call.
+//! The *return path*: a member that cannot be called *collects* its Raft messages as the response to a call of its own.
 //!
-//! So a member takes part while the others cannot resolve its name, or with `https` while they have no certificates yet.
+//! So a member takes part even if the others cannot resolve its name, or have no certificate yet to call it with TLS.
 
 use std::convert::Infallible;
 

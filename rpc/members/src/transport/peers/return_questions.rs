@@ -1,6 +1,7 @@
-//! The return path for questions: a member that cannot be called collects them, and delivers each answer by a call.
+//! Delivers *questions* (peer requests other than Raft's messages) to a member that cannot be called. That member
+//! fetches, or *collects*, them over a call of its own, and sends each answer in a further call.
 //!
-//! So a member behind a one-way firewall publishes its name, renews leases and sees the others in `status`.
+//! So a member whose calls a firewall blocks can still publish its name, renew leases and list the others in `status`.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -20,7 +21,7 @@ use super::link::WAITING_MAX;
 use crate::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerQuestion};
 use crate::transport::dial;
 
-/// The callback that answers a question fetched over the return path, as the running member would answer a direct call.
+/// The callback that answers a request fetched from another member, as if that member had called this one directly.
 pub(crate) struct Answerer(pub(crate) Box<dyn Fn(PeerQuestion) -> BoxFuture<'static, PeerAnswer> + Send + Sync>);
 
 impl fmt::Debug for Answerer {
@@ -113,8 +114,8 @@ impl Peers {
         let mut questions = dial::call(channel, greeting, &PeerQuestion::CollectQuestions, None).await?;
         let reply = async |number: u64, question: PeerQuestion| {
             let answer = match question {
-                // This member cannot be called by the asker, perhaps because a firewall blocks the asker on purpose.
-                // So, as in etcd, let the asker publish its own attributes, but refuse every other membership change.
+                // `from` cannot call this member, perhaps because a firewall shuts `from` out on purpose. So, as in
+                // etcd, let it publish its own name and URLs, but refuse every other membership change.
                 PeerQuestion::Change(id, change) if id != from || !matches!(change, MemberChange::Publish(_)) => {
                     packet(&PeerAnswer::Changed(Err(ChangeRefusal::Unhealthy)))
                 }

@@ -13,8 +13,8 @@ use tracing::{error, warn};
 use super::Peers;
 use crate::marker_file::MarkerFile;
 
-/// What this member remembers about refusals, apart from the last answers. A member is *overruled* if it says that this
-/// one was removed, while a quorum still accepts this one. Its refusals are then ignored.
+/// What this member remembers from earlier rounds of probes. Another member is *overruled* if it says that this one was
+/// removed, while a quorum still accepts this one. Its refusals are then ignored.
 pub(super) struct Verdicts {
     dir: PathBuf,
     has_had_leader: bool,
@@ -32,8 +32,8 @@ impl Verdicts {
         Verdicts { dir, has_had_leader: false, overruled, contested_since: None }
     }
 
-    /// True if the new set `overruled` may be adopted: it adds no member to `self.overruled`, or has done so for longer
-    /// than `silence_timeout`. The wait is needed because the answers to one round of probes differ in age: after an
+    /// True if `overruled` may replace `self.overruled`: it has no new member, or such a dispute has lasted longer than
+    /// `silence_timeout`. The wait is needed because the answers to one round of probes differ in age: after an
     /// ordinary removal, one member may already refuse this one while older answers still accept it.
     fn is_settled(&mut self, overruled: &BTreeSet<MemberId>, now: Instant, silence_timeout: Duration) -> bool {
         let is_contested = !overruled.is_subset(&self.overruled);

@@ -125,7 +125,7 @@ pub struct Target {
 /// The first HTTP response, and the connection on which it arrived.
 pub struct FirstAnswer {
     pub channel: Channel,
-    /// The headers and the trailers. At a TLS port that also serves HTTP, etcd sends its gRPC error in the trailers.
+    /// The headers, with the trailers added: at a TLS port that also serves HTTP, etcd sends gRPC errors as trailers.
     pub headers: HeaderMap,
     /// The response body. Empty if it is too long or incomplete.
     pub body: Bytes,
@@ -189,7 +189,7 @@ impl Target {
         self.start_deadline = Instant::now() + timeout;
     }
 
-    /// Makes all calls fail once the connection has broken. Otherwise another server could answer them unnoticed.
+    /// Makes all calls fail once the connection has broken, because a reconnect could silently reach another server.
     pub fn never_reconnect(&mut self) {
         self.reconnects = false;
     }

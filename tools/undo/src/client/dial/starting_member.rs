@@ -17,7 +17,7 @@ const RESPONSE_BYTES_MAX: u64 = 16 << 10;
 /// Returns the whole response to `/readyz`, with status line and headers. Fails if the server does not speak HTTP/1 on
 /// this connection.
 pub(super) async fn readiness(mut stream: impl AsyncRead + AsyncWrite + Unpin, authority: &str) -> io::Result<String> {
-    // Version 1.0 rules out a body in chunks, and ends the connection after the response.
+    // Use HTTP/1.0, so that the server sends no chunked body, and closes the connection after the response.
     stream.write_all(format!("GET /readyz HTTP/1.0\r\nhost: {authority}\r\n\r\n").as_bytes()).await?;
     stream.flush().await?;
 
