@@ -1,4 +1,4 @@
-//! Reads the kept history of a keyspace that this process has opened.
+//! Reads the history (old versions included) of a keyspace that this process has opened, without a network call.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Calls a server: over a connection, within this process, or joined with a backup. It knows nothing of Kubernetes.
+//! The gRPC client. It calls a remote or an in-process server, and can read old revisions from a backup instead. It
+//! knows nothing of Kubernetes.
 
 pub mod dial;
 mod local;
@@ -41,7 +42,7 @@ const TXN: &str = "/etcdserverpb.KV/Txn";
 const LOGINS_MAX: usize = 3;
 /// The most reads that run concurrently.
 pub(crate) const READS_AT_ONCE: usize = 16;
-/// The most versions that one call of a backward walk asks for.
+/// The most versions of a key that a `BackwardWalk` requests in one call.
 const PAGE_VERSIONS_MAX: u64 = 256;
 
 /// For a span of fewer revisions than this, the server is asked to scan in revision order (`in_order`). That is cheaper
@@ -83,8 +84,7 @@ impl fmt::Display for ClientError {
 }
 
 impl ClientError {
-    /// Returns advice for the user if a write of an undo failed with NOSPACE. `None` for any other error, where a
-    /// second try may be enough.
+    /// Returns advice on freeing space if the error is NOSPACE. `None` for any other error.
     pub fn remedy(&self) -> Option<&'static str> {
         let ClientError::Refused(refusal) = self else { return None };
         status::is_no_space(refusal).then_some(
@@ -130,11 +130,11 @@ pub struct ApiClient {
     pub token: Option<AsciiMetadataValue>,
     /// The user's name and password, kept to log in again when the token is no longer valid.
     login: Option<AuthenticateRequest>,
-    /// The auth token from the latest repeated login. If set, requests carry it instead of `token`.
+    /// The auth token from the latest `log_in_again`. If set, requests carry it instead of `token`.
     renewed: Mutex<Option<AsciiMetadataValue>>,
     reply_bytes_max: usize,
-    /// For a `Splice` client, the last revision that is read from the backup. Gaps in the server's history do not apply
-    /// up to there.
+    /// For a `Splice` client, the last revision that is read from the backup. Revisions up to this one are readable
+    /// even if the server's own history lacks them.
     pub(crate) backup_end: Option<i64>,
     /// A client of the etcd that this server replicates. If set, transactions go there instead of to the server.
     source: Option<Box<ApiClient>>,
@@ -198,8 +198,8 @@ impl ApiClient {
     /// Sends `message` with the user's token. If the token is refused, logs in again and repeats the call. That is
     /// safe, because the refused call has had no effect.
     ///
-    /// `read` consumes the response within each attempt, because at a TLS port that also serves HTTP, etcd sends its
-    /// error in the trailers.
+    /// Each attempt includes `read`, which consumes the response. At a TLS port that also serves HTTP, etcd sends its
+    /// error in the trailers, so a refused token may show only while the response is read.
     async fn send_as_user<Q, R, T, F>(
         &self,
         path: &'static str,
@@ -281,7 +281,8 @@ impl ApiClient {
         self.send_as_user(path, message, MetadataMap::new(), only_reply).await
     }
 
-    /// Opens a watch stream, which a member ends when it loses its leader. `requests` must begin with a new watch.
+    /// Opens a watch stream, which the server ends if it loses its leader. `requests` is called for each attempt. Its
+    /// first message must create a watch, because this call waits for the first response.
     pub async fn watch<S>(&self, requests: impl Fn() -> S) -> Result<Replies<WatchResponse>, Status>
     where
         S: Stream<Item = WatchRequest> + Send + 'static,
@@ -315,7 +316,7 @@ impl ApiClient {
         }
     }
 
-    /// Sends `txn` with the undo header, so that the server logs it as part of an undo to the revision `to`.
+    /// Sends `txn` with `UNDO_HEADER`, so that the server logs it as part of an undo to the revision `to`.
     pub(crate) async fn undo(&self, txn: TxnRequest, to: i64) -> Result<TxnResponse, Status> {
         let mut headers = MetadataMap::new();
         headers.insert(UNDO_HEADER, to.into());
@@ -475,7 +476,7 @@ impl BackwardWalk<'_> {
             && let Some(request) = self.request.take()
         {
             let page = match self.client.versions(request.clone()).await?.all().await {
-                // The walk has passed the oldest retained revision, or has begun before it.
+                // The page lies before the oldest retained revision, so there are no more changes to read.
                 Err(refusal) if status::oldest_retained_in(&refusal).is_some() => Vec::new(),
                 page => page?,
             };

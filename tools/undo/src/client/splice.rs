@@ -3,12 +3,12 @@
 //! The backup answers for revisions up to its end. The server answers for later ones and the present, and gets all
 //! writes.
 //!
-//! `undo --to`, `show --at` and `diff` download the last full snapshot before their moment, and the incremental backups
-//! up to that moment. `history` and `--since` also download all later ones. `history` without `--since` begins at the
-//! newest timeline's oldest full snapshot after its last hole.
+//! `undo --to`, `show --at` and `diff` download the last full snapshot before the requested time, and the incremental
+//! backups up to that time. `history` and `--since` also download all later ones. `history` without `--since` uses the
+//! backup's newest timeline (sequence of revisions), from the first full snapshot after which no revision is missing.
 //!
 //! A snapshot file can be used in place of a backup. If its revisions are numbered differently from the server's, it is
-//! *foreign*. One state of it is then presented as revision 1, which is free because every store is empty there.
+//! *foreign*. Its keys at one revision then appear as revision 1, which hides nothing: every store is empty at 1.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -40,12 +40,12 @@ pub struct Splice {
     past: ApiClient,
     /// The backup's last revision, and its time.
     end: pb::Moment,
-    /// The only revision of `past` that is read, if `past` numbers its revisions differently from the server. `None` if
-    /// both share one numbering.
+    /// If the backup numbers its revisions differently from the server, the only revision of the backup that is read.
+    /// `None` if both share one numbering.
     foreign: Option<i64>,
     live: ApiClient,
-    /// The server's current revision, as `resolve` last reported it. Reads at this revision go to the server even if it
-    /// is not above `end`, which happens after a restore.
+    /// The server's current revision, as `resolve` last reported it. Reads at this revision always go to the server,
+    /// even if the server was restored to an earlier state, so that the backup has the same revision number.
     now: AtomicI64,
     /// The Unix time from which a relative time such as `10m` counts back. The download of the backup used the same
     /// one.
@@ -68,9 +68,9 @@ impl Splice {
         Splice { past, end, foreign: Some(revision), live, now: AtomicI64::new(0), begun_ms }.into_client()
     }
 
-    /// Checks that the history of `live` continues that of `past`, which ends at the revision `end`. Returns false if a
-    /// live key claims a creation or a version up to `end` that `past` does not have. Only those of `keys` that pass
-    /// `is_in_past` are compared.
+    /// Checks that the history of the server `live` continues that of the backup `past`, which ends at the revision
+    /// `end`. Returns false if a key on the server was created or last written by `end`, but the backup disagrees about
+    /// that write. Only those of `keys` that pass `is_in_past` are compared.
     pub async fn continues(
         past: &ApiClient,
         end: i64,

@@ -17,9 +17,9 @@ pub fn parse(text: &str) -> Result<When, String> {
     parse_at(text, &ZonedDateTime::now()).ok_or_else(|| format!("not one of: {FORMS}"))
 }
 
-/// True if `text` is a time of day without a date, and its last occurrence is over 12 hours before `now`. `parse` takes
-/// that last occurrence, although the next one is nearer. The usual cause is a clock in another zone: at 08:30 UTC,
-/// `10:05` from a clock in Berlin would go back 22 hours.
+/// True if `text` is a time of day without a date, and its last occurrence is over 12 hours before `now`. `parse` picks
+/// that occurrence, but the user has probably read a clock in another zone. For example, at 08:30 on a machine set to
+/// UTC, `10:05` read from a clock in Berlin would resolve to yesterday, 22 hours ago.
 pub fn has_doubtful_day(text: &str, now: &ZonedDateTime) -> bool {
     const HALF_DAY_MS: u64 = 12 * 3_600_000;
     let Some(When::TimeMs(taken_ms)) = parse_at(text, now) else { return false };

@@ -1,4 +1,5 @@
-//! Extracts hints about who made a change. The store records no author, so changes are batched by these hints alone.
+//! Extracts hints about who made a change. The store records no author, so these hints alone decide which changes form
+//! a batch (a group that is undone together).
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
@@ -28,7 +29,7 @@ pub struct BatchEntry {
     pub moment: pb::Moment,
     /// The text that a listing prints for this change. `of` leaves it empty for the caller to fill in.
     pub text: String,
-    /// The key has an etcd lease on each side of the change on which it exists. Such a change is not listed.
+    /// True if every version in the change (old and new) is attached to an etcd lease. Such a change is not listed.
     pub is_leased: bool,
     /// True if a compaction has dropped the key's value before or after the change.
     pub lacks_value: bool,
@@ -41,12 +42,12 @@ pub struct BatchEntry {
     pub(super) tool: String,
     pub(super) cluster: Option<KubeRegistry>,
     pub(super) namespace: Option<Bytes>,
-    /// A stand-in for the unknown author: a hash of the cluster, the tool and, in some cases, the `kind`. Changes with
-    /// the same hash may share a batch. `None` if the change must not be batched by similarity.
+    /// A stand-in for the unknown author: a hash of the cluster and `tool`. Unless an undo made the change, it includes
+    /// `kind` for a deletion or an unknown tool. Changes with equal hashes may share a batch; `None` equals no other.
     pub(super) author: Option<u64>,
-    /// Hashes of the key and the value, by which `find_authors` recognizes a script's series of writes. Set only if
-    /// nothing else hints at the author: for a write without a tool, or a deletion outside namespaces. Such a change
-    /// keeps its `author` only as part of a series in its folder.
+    /// Hashes of the key and the value, by which `find_authors` recognizes many similar writes as one script's. Set
+    /// only if nothing else hints at the author: for a write without a tool, or a deletion outside namespaces.
+    /// `find_authors` clears the `author` of such a change unless it is one of a script's writes.
     pub(super) patterns: Option<WritePatterns>,
     pub(super) helm: Option<HelmPart>,
     /// Hashes that identify the object's namespace, CRD and owners. `name` is the hash by which this object appears in
@@ -123,8 +124,8 @@ impl BatchEntry {
         }
     }
 
-    /// Returns the folder or namespace that changes must share to be batched by similarity: the key's folder for a
-    /// non-Kubernetes key or an entry with `patterns`, and otherwise the namespace.
+    /// Returns the folder or namespace that changes with the same `author` must share to form a batch: the key's folder
+    /// for a non-Kubernetes key or an entry with `patterns`, and otherwise the namespace.
     pub(super) fn place(&self) -> Bytes {
         if self.patterns.is_some() || self.cluster.is_none() {
             self.key.slice_ref(folder(&self.key))
@@ -133,7 +134,7 @@ impl BatchEntry {
         }
     }
 
-    /// True if a person may have made the change: its tool is kubectl, Helm, the undo or unknown, or it is a deletion.
+    /// True if a person may have made the change: it is a deletion, or by kubectl, Helm, an undo or an unknown tool.
     pub(super) fn may_be_manual(&self) -> bool {
         self.kind == WriteKind::Deletion || self.tool.is_empty() || is_manual(&self.tool)
     }

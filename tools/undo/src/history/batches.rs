@@ -1,4 +1,4 @@
-//! A batch: the changes that one command undoes, because there is evidence that one author made them.
+//! A batch is a group of changes that seem to have one author. It is listed with one command that undoes all of them.
 
 use std::collections::HashSet;
 
@@ -8,8 +8,8 @@ use super::batch_entry::{BatchEntry, WriteKind, folder, hash};
 use super::helm_records::{HelmStage, release_of};
 use crate::{KeySelection, KubeRegistry, RevisionSet, pb};
 
-/// The longest pause between two changes that are batched by similarity. Recorded times are up to a second early, so a
-/// real pause of a second never splits such a batch, and one of three seconds always does.
+/// The longest pause between two changes that share a batch only because their author and place are equal. Recorded
+/// times are up to a second early, so a real pause of 1 s never splits such a batch, and one of 3 s always does.
 pub(crate) const PAUSE_MS: u64 = 2000;
 /// This many similar writes, or more, count as the routine work of a program.
 pub(super) const STEADY_WRITES: usize = 50;
@@ -22,9 +22,9 @@ pub struct ChangeBatch {
     pub last: pb::Moment,
     /// The Kubernetes cluster of the batch's keys. `None` for keys outside every cluster's prefix.
     pub cluster: Option<KubeRegistry>,
-    /// The batch has changes outside the selection, so its undo command must select all objects.
+    /// True if the batch changes keys that the user has not selected, so its undo command must cover all objects.
     pub is_wider: bool,
-    /// The number of earlier routine changes that this batch repeats, and that are therefore not listed.
+    /// The number of earlier changes that are hidden from the list because a program repeats them in this batch.
     pub folded: usize,
     /// The beginning of the batch may be missing: it was not read, or is no longer kept.
     pub(super) is_cut: bool,
@@ -37,8 +37,8 @@ pub struct ChangeBatch {
     pub(super) helm: Option<HelmStage>,
     pub(super) keys: HashSet<u64>,
     pub(super) writes: usize,
-    /// The revisions of the batch. The ranges of `bridged` also span revisions that have no listed change, which makes
-    /// the undo command shorter. Those of `exact` do not.
+    /// The revisions of the batch, in two forms. `exact` has no others. `bridged` joins ranges across revisions in
+    /// which `history` lists no change, which makes the printed undo command shorter.
     bridged: RevisionSet,
     exact: RevisionSet,
 }
@@ -83,7 +83,8 @@ impl ChangeBatch {
         if is_elsewhere {
             self.place = self.place.slice_ref(folder(self.place.split_at(shared).0));
         }
-        // Keys that share only the root folder have no common place, so the batch loses its author.
+        // Clear `author` if the changes differ in it or share only the root folder, so that no later change joins the
+        // batch merely for having the same author.
         if self.author != next.author || (is_elsewhere && self.place.len() <= 1) {
             self.author = None;
         }
@@ -123,8 +124,8 @@ impl ChangeBatch {
         self.keys.len()
     }
 
-    /// True if the batch is the work of a program that writes all the time. A short list does not let such batches
-    /// displace others.
+    /// True if the batch is the work of a program that writes all the time. Listings print fewer rows of such a batch,
+    /// so that it does not crowd out other changes.
     pub fn is_steady(&self) -> bool {
         self.folded > 0 || (self.cluster.is_none() && !self.has_deletion && self.writes >= STEADY_WRITES)
     }
@@ -145,8 +146,8 @@ impl ChangeBatch {
     /// Returns the revisions that undo this batch and no other change. `None` if the batch's beginning may be missing,
     /// or lies in revisions that a replica has missed: a batch is undone whole or not at all.
     pub fn revisions(&self) -> Option<&RevisionSet> {
-        // A range may span other revisions only if those are known to have no listed change. That is known only within
-        // the selection, whose changes were all read.
+        // `bridged` includes revisions that have no listed change of the selected keys. They may have changes of other
+        // keys, which an undo command that covers all objects would reverse too.
         let revisions = if self.is_wider { &self.exact } else { &self.bridged };
         if self.is_cut || self.is_in_hole() { None } else { Some(revisions) }
     }

@@ -4,8 +4,8 @@
 //! annotation and writes the status several times, and an autoscaler may change the replicas. None of these is the
 //! change that a user wants undone.
 //!
-//! A field that our schema tables lack counts like any other. If it is `false` or 0, it is shown only when no other
-//! field changed: a newer apiserver adds such fields to every object that it writes.
+//! A protobuf field that is missing from our Kubernetes schemas can be an edit too. If it is `false` or 0, it is shown
+//! only when no other field changed, because a newer apiserver adds such fields to every object that it writes.
 
 use objects::{FieldChange, ReadableValue, ValueChanges};
 use serde_json::Value;
@@ -35,7 +35,7 @@ const ANNOTATIONS: [&str; 13] = [
 const CONTROLLERS: [&str; 6] =
     ["cloud-controller-manager", "k3s", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet"];
 
-/// The key prefixes of the taints that controllers add and remove. `MANUAL_TAINT` matches one, but people set it.
+/// The key prefixes of the taints that controllers add and remove. The exception is `MANUAL_TAINT`, which people set.
 const TAINTS: [&str; 4] = [
     "DeletionCandidateOfClusterAutoscaler",
     "ToBeDeletedByClusterAutoscaler",
@@ -110,7 +110,7 @@ pub(crate) fn are_controllers(authors: &[impl AsRef<str>]) -> bool {
     !authors.is_empty() && authors.iter().all(|author| is_controller(author.as_ref()))
 }
 
-/// True for the tools that only people run: kubectl, Helm and the undo.
+/// True for the field managers of the tools that people run: kubectl, Helm and `sternpost undo`.
 pub(crate) fn is_manual(manager: &str) -> bool {
     manager.starts_with("kubectl") || manager.eq_ignore_ascii_case("helm") || manager == UNDO_MANAGER
 }

@@ -1,12 +1,12 @@
 //! The list from which a user picks a change: it groups changes into [batches](super::batches) in bounded memory.
 //!
-//! In doubt a batch ends: a second undo command costs seconds, but too wide a batch reverts a colleague's work. The
-//! changes of one revision in one cluster form a batch. It continues an earlier batch only in these cases:
+//! If in doubt, a new batch starts: a second undo command costs seconds, but too wide a batch reverts a colleague's
+//! work. The changes of one revision in one cluster form a batch. It is merged into an earlier one only in these cases:
 //!
-//! - It is a deletion, and the earlier batch deleted the object's namespace, CRD or owner.
+//! - The new batch is a deletion, and the earlier one deleted the object's namespace, CRD or owner.
 //! - The earlier batch is a run of Helm, and the release's record shows that the change belongs to that run.
-//! - Both have the same author and place, no key in common, and no pause between them. For plain keys, no other change
-//!   of their folder lies between them either.
+//! - Both have the same author and the same namespace or folder, share no key, and are at most `PAUSE_MS` apart. For
+//!   non-Kubernetes keys, no other change in their folder may lie between them.
 
 use std::collections::{HashMap, HashSet};
 use std::mem::take;
@@ -22,12 +22,12 @@ use crate::{KeySelection, KubeRegistry, pb};
 
 /// The longest pause within a Helm run or a cascading deletion. A hook, a rollout or a finalizer may take this long.
 const LONG_PAUSE_MS: u64 = 900_000;
-/// An edit that occurs in this many batches is routine: `folded` keeps only the newest of them.
+/// If one tool edits the same fields of a key in at least this many batches, only the newest of them is listed.
 const FOLDED_EDITS: usize = 5;
 /// Beyond this many entries, `take_older` treats the older half of the batches as complete and returns it.
 const HELD_ENTRIES_MAX: usize = 4000;
-/// The greatest folder depth that `last_below` tracks. For a batch in a deeper folder, any other listed change of the
-/// selection splits the batch's revision range, even one outside that folder.
+/// The greatest folder depth that `last_below` tracks. A batch in a deeper folder may get a longer undo command: its
+/// revision ranges must omit every other listed change of the selected keys, even one outside that folder.
 const FOLDER_DEPTH_MAX: usize = 16;
 
 /// A batch with its key in `ChangeList::batches`, to which `links` refers.
@@ -58,8 +58,8 @@ pub struct ChangeList<'a> {
 }
 
 impl<'a> ChangeList<'a> {
-    /// Creates an empty list. Batches up to the revision `since` get no undo command. A batch keeps only its first
-    /// `entries_max` changes.
+    /// Creates an empty list. Batches up to the revision `since` may lack their beginning, so they get no undo command.
+    /// A batch keeps only its first `entries_max` changes.
     pub fn new(selection: &'a KeySelection, since: i64, entries_max: usize) -> ChangeList<'a> {
         ChangeList {
             selection,
@@ -101,8 +101,8 @@ impl<'a> ChangeList<'a> {
                 self.previous = self.revision;
                 self.revision = single.last.revision;
             }
-            // A change of a leased key joins no batch. Its revision was still recorded above, so that no batch's range
-            // spans it: the undo of that range would include the change.
+            // A change of a key with an etcd lease joins no batch. Its revision is still tracked, so that no batch's
+            // revision range spans it: an undo of that range would reverse this change too.
             if single.first().is_leased {
                 continue;
             }
@@ -228,8 +228,8 @@ fn release_link(entry: &BatchEntry) -> Option<u64> {
     Some(hash((&entry.helm.as_ref()?.release, entry.cluster.as_ref().map(KubeRegistry::prefix))))
 }
 
-/// Returns the batches to list, in the order of their last changes. A batch outside the selection is listed only if it
-/// is cluster-scoped, and may come from the same kubectl or Helm command as a selected batch.
+/// Returns the batches to list, in the order of their last changes. A batch that has none of the keys that the user
+/// selected is listed only if it is cluster-scoped, and may come from the same kubectl or Helm command as one that has.
 fn listed(batches: Vec<NumberedBatch>) -> Vec<ChangeBatch> {
     let (mut listed, others): (Vec<_>, Vec<_>) = batches.into_iter().partition(|(_, batch)| batch.is_selected);
     for (number, other) in others {
@@ -246,9 +246,8 @@ fn listed(batches: Vec<NumberedBatch>) -> Vec<ChangeBatch> {
     listed.into_iter().map(|(_, batch)| batch).collect()
 }
 
-/// Sorts batches by their last changes, and drops those whose changes are all routine and repeated in later batches.
-///
-/// A program that writes all the time would bury a person's change. Its newest batch always stays, with its undo.
+/// Sorts batches by their last changes, and drops those whose changes a program repeats often and in later batches.
+/// Such a program would otherwise bury a person's change in the list. Its newest batch always stays, and can be undone.
 fn folded(batches: HashMap<usize, ChangeBatch>) -> Vec<NumberedBatch> {
     let mut batches = Vec::from_iter(batches);
     batches.sort_unstable_by_key(|(number, batch)| (batch.last.revision, *number));

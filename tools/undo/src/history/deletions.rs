@@ -14,7 +14,7 @@ use crate::when::When;
 use crate::{ApiClient, ClientError, KeySelection, KubeRegistry, pb};
 
 const GROUPS_MAX: usize = 1000;
-/// The most names that a group keeps. `TEXT_CHARS_MAX` limits the length of each name, type and namespace.
+/// The most names that a `DeletedGroup` keeps. `TEXT_CHARS_MAX` limits the length of each name, type and namespace.
 const NAMES_MAX: usize = 3;
 const TEXT_CHARS_MAX: usize = 256;
 const NOT_KEPT_NAMES_MAX: usize = 100;
@@ -34,8 +34,8 @@ pub struct Deletions {
     pub missed: MissedKeys,
 }
 
-/// Where the deleted keys lie that a user may want back: their namespaces and common prefix. Dependents are left out,
-/// because an undo restores them with their owners.
+/// The namespaces and the common prefix of the deleted keys that a user may want to restore. Objects with an owner are
+/// left out, because an undo restores them with that owner.
 #[derive(Debug, Default)]
 pub struct MissedKeys {
     /// At most two of the keys' namespaces, which is enough to tell one from several. `None` stands for keys without
@@ -81,13 +81,13 @@ pub struct DeletedGroup {
     pub count: u64,
     /// The number of objects whose deletion has begun, but which still exist, for example because of a finalizer.
     pub terminating: u64,
-    /// This count and the next two are deletions that need no undo: the key was recreated, a controller owned it, or it
-    /// had a lease.
+    /// Counts of deletions that need no undo: the key was recreated (`made_again`), Kubernetes maintains the object
+    /// (`controlled`), or the key had an etcd lease (`leased`).
     pub made_again: u64,
     pub controlled: u64,
     pub leased: u64,
-    /// This count and the next are objects that have an owner, or have finished. An undo restores them only with their
-    /// owner or namespace, or if the user names them.
+    /// Counts of deleted objects that had an owner (`owned`), and of completed Jobs and Pods (`finished`). An undo
+    /// restores them only with their owner or namespace, or if the user names them.
     pub owned: u64,
     pub finished: u64,
     /// The number of deleted keys whose last value is corrupt or no longer kept, apart from those in `not_kept`.
@@ -195,8 +195,8 @@ async fn each_terminating(
 }
 
 impl KeySelection {
-    /// Excludes each key whose deletion began after the revision `until`. A key stays selected if its deletion may be
-    /// part of an earlier cascade, which `was_doomed` decides.
+    /// Excludes each key whose deletion began after the revision `until`. A key stays selected if its deletion may
+    /// follow from an earlier one, such as that of its namespace or owner (see `was_doomed`).
     pub async fn without_deletions_after(self, client: &ApiClient, until: i64) -> Result<KeySelection, ClientError> {
         let now = client.resolve(pb::ResolveRequest::default()).await?.now.unwrap_or_default().revision;
         if until >= now {

@@ -1,4 +1,4 @@
-//! The metadata of a Kubernetes object that decide whether its change is listed, and what an undo may do with it.
+//! The metadata of a Kubernetes object that decide whether `history` lists its change, and what an undo may do with it.
 
 use std::fmt;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -27,8 +27,8 @@ pub(crate) enum Upkeep {
     Controlled(String),
 }
 
-/// The folder and name of each object that Kubernetes creates in a namespace as soon as it is active. If an undo
-/// restored them in a later transaction than the namespace, that transaction's compares would fail.
+/// The folder and name of each object that Kubernetes creates in a namespace as soon as it is active. An undo restores
+/// them in the namespace's transaction. A later one would find them recreated, and fail its compares.
 pub(crate) const MADE_AT_ONCE: [(&str, &str); 2] = [("configmaps", "kube-root-ca.crt"), ("serviceaccounts", "default")];
 /// The fields that people add to a ServiceAccount. They are the only sign of an edit: a ServiceAccount that Kubernetes
 /// has created has no `managedFields`, even after an edit.
@@ -59,8 +59,8 @@ pub(crate) fn has_status(folder: &str) -> bool {
     !["secrets", "configmaps"].contains(&folder)
 }
 
-/// The metadata that decide how an object is listed and undone. A value that is not a readable object gets the
-/// defaults, apart from `is_opaque` and `ephemeral`.
+/// The metadata that decide how an object is listed and undone. For a value that is not a readable object, all fields
+/// but `is_opaque` and `ephemeral` have their default values.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ObjectFacts {
     pub(crate) is_object: bool,
@@ -155,7 +155,7 @@ impl ObjectFacts {
         facts
     }
 
-    /// Like `in_folder`, but without the hash that `is_displaced_by` needs.
+    /// Like `in_folder`, for a value that is already decoded. It leaves `data_hash` unset.
     pub(crate) fn of_readable(folder: &str, stored: &[u8], value: &ReadableValue) -> ObjectFacts {
         let Some(object) = value.object() else {
             let is_unknown = !folder.is_empty() && !matches!(value, ReadableValue::Json(..));
@@ -209,7 +209,7 @@ impl ObjectFacts {
         }
     }
 
-    /// Sets `ephemeral` from `key` if the object is opaque, since its `kind` cannot be read.
+    /// Sets `ephemeral` from `key` if the object cannot be decoded (`is_opaque`), since its `kind` is then unknown.
     pub(crate) fn at(self, key: &[u8]) -> ObjectFacts {
         if self.is_opaque { ObjectFacts { ephemeral: Ephemeral::of_key(key), ..self } } else { self }
     }
@@ -231,8 +231,8 @@ impl ObjectFacts {
         has_other_data && !self.has_uid_of(new)
     }
 
-    /// True for an opaque object of a type that Kubernetes usually recreates or cleans up. Jobs are included, because a
-    /// restored Job would run again.
+    /// True for an unreadable (opaque) object of a type that Kubernetes usually recreates or cleans up. Jobs are
+    /// included: an unreadable Job may have finished, and could run again if it were restored.
     pub(crate) fn may_be_routine(&self, folder: &str) -> bool {
         self.is_opaque && (is_made_again(folder) || folder == "jobs")
     }
@@ -240,8 +240,8 @@ impl ObjectFacts {
     /// Returns the owner reference whose controller has most likely deleted this object. `None` if no owner explains
     /// the deletion. For a PersistentVolumeClaim only a Pod counts, because controllers delete no other claims.
     pub(crate) fn deleting_owner(&self, folder: &str) -> Option<&OwnerLink> {
-        // If kubectl or Helm has written the object, only an owner with `controller: true` counts. For such a ConfigMap
-        // or Secret none counts, because its controller would recreate it without the edits.
+        // If kubectl or Helm has written the object, only a `controller: true` owner that they did not set counts. If
+        // it is also a ConfigMap or a Secret, no owner counts: its controller would recreate it without the edits.
         let controls = |owner: &OwnerLink| owner.is_controller && !self.has_manual_owners && has_status(folder);
         let mut in_charge = self.owners.iter().filter(|owner| !self.is_manual || controls(owner));
         in_charge.find(|owner| folder != CLAIMS || owner.kind == "Pod")

@@ -65,8 +65,8 @@ impl HelmPart {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HelmStage {
     AtWork,
-    /// The run has marked an older record as superseded, or is a first install that has written objects. If the run's
-    /// record is encrypted, its next write is taken as the end of the run.
+    /// The run is near its end: it has written an older record (to mark it superseded), or it is a first install and
+    /// has written objects. If the run's own record is encrypted, the next write of that record ends the run.
     Ending,
     Over,
 }
@@ -103,7 +103,8 @@ impl ChangeBatch {
             (_, WriteKind::Deletion) if is_uninstall => is_soon || !is_encrypted,
             (Some(_), WriteKind::Edit) => !(is_encrypted && is_uninstall),
             (Some(_), _) => false,
-            // An upgrade deletes at once what its chart has dropped. A later deletion is somebody else's.
+            // An upgrade deletes the objects that its chart has dropped right after its other writes. A deletion after
+            // a pause is somebody else's.
             (None, WriteKind::Deletion) => is_soon && !self.keys.contains(&entry.key_hash),
             (None, _) => !is_uninstall && (is_same_tool || (is_soon && entry.tool.is_empty())),
         };

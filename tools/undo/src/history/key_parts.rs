@@ -3,7 +3,7 @@
 use objects::escaped_line;
 use objects::keys::{DEFINITIONS, KubeRegistry, NAMESPACES, folder_of_key, resource_name};
 
-/// How many path segments group a key that is not a Kubernetes object.
+/// The most leading path segments of a non-Kubernetes key that form its `KeyParts::kind`, as in `/app/users/`.
 const FOLDER_DEPTH: usize = 2;
 /// The longest key or prefix that a suggested command names.
 pub(crate) const TARGET_BYTES_MAX: usize = 512;

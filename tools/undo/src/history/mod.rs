@@ -1,9 +1,9 @@
-//! Reads the kept history in the user's terms. It writes nothing.
+//! Reads the store's history as objects, changes and their authors. It writes nothing.
 //!
-//! - `naming.rs` finds the keys that kubectl's words mean, and `selection.rs` is such a set of keys.
+//! - `naming.rs` resolves kubectl-style arguments such as `cm/conf` to a set of keys, which `selection.rs` defines.
 //! - `user_changes.rs` decides which changes are listed: those of people and their tools, and not of controllers.
-//! - `change_list.rs` groups them into `batches.rs`, by the evidence in `batch_entry.rs`,
-//!   `helm_records.rs` and `series.rs`.
+//! - `change_list.rs` groups those changes into batches (`batches.rs`) that each seem to have one author. The hints
+//!   about authors come from `batch_entry.rs`, `helm_records.rs` and `series.rs`.
 
 pub(crate) mod batch_entry;
 pub(crate) mod batches;

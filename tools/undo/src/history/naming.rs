@@ -1,4 +1,4 @@
-//! Finds the keys that kubectl's words mean: `cm/conf`, `cm conf`, or a type alone.
+//! Resolves kubectl-style arguments to keys: `cm/conf`, `cm conf`, or a type alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +22,8 @@ pub struct TypedName<'a> {
     pub name: Option<&'a str>,
     pub namespace: Option<&'a str>,
     pub all_namespaces: bool,
-    /// If true, a name without a history resolves to its likeliest key instead of failing. The store's files on disk
-    /// may still contain values of that key.
+    /// If true, a name without a history resolves to its likeliest key instead of failing. `forget` needs that, because
+    /// the store's files on disk may still contain values of such a key.
     pub may_have_vanished: bool,
 }
 
@@ -118,7 +118,8 @@ impl TypedName<'_> {
         if found.is_empty() {
             found = self.by_value(client, &named, kind, name).await?;
         }
-        // As for kubectl, a built-in type precedes a custom one.
+        // If several types match, prefer the one whose full resource name the user typed. So `deployments` means the
+        // built-in type, as in kubectl, and not a custom `deployments.example.com`.
         let is_exact = |key: &Bytes| resource_name(registry.folder(key)) == kind;
         if found.iter().any(is_exact) {
             found.retain(is_exact);
@@ -128,8 +129,8 @@ impl TypedName<'_> {
         let hint = namespace_hint(&elsewhere);
         match found.as_slice() {
             [key] => Ok(KeySelection::key(registry.clone(), key.clone())),
-            // Guess the key, unless `-n` is missing and another namespace has an object of that name. The user then
-            // more likely means that object.
+            // No key has a history, so compute the key that the object would have had. Do not if `-n` is missing and
+            // another namespace has an object of that name, because the user more likely means that object.
             [] if self.may_have_vanished && (self.namespace.is_some() || elsewhere.is_empty()) => {
                 let key = match (KubeRegistry::folder_of(kind), self.may_be_key()) {
                     (None, true) => self.word.to_owned().into(),

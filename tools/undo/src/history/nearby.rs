@@ -1,16 +1,15 @@
-//! Reads the changes outside a namespace that may come from the same commands as the changes in it.
+//! Reads the changes outside a namespace that the same kubectl or Helm commands may have made as the changes in it.
 //!
-//! Those are cluster-wide objects, and the objects of the namespace's Helm releases. Values are read in bulk only
-//! around a run of Helm, because only an object's annotations name its release. Otherwise keys are read first, and
-//! values are fetched for cluster-wide objects alone.
+//! Those are changes of cluster-wide objects, and of the objects of the namespace's Helm releases. Around a Helm run,
+//! all values are read, because only an object's annotations name its release. Elsewhere only keys are read at first,
+//! and then the values of the cluster-wide objects among them.
 
 use tonic::Status;
 
 use crate::client::{ChangeReader, detached};
 use crate::{ApiClient, BatchEntry, KeySelection, one_key, pb};
 
-/// How far to read before and after the namespace's own changes. It limits both the revisions and the number of
-/// changes.
+/// The most revisions, and also the most changes, that are read before and after each run of the namespace's changes.
 const MARGIN: u16 = 1000;
 
 pub struct NearbyChanges<'a> {

@@ -139,8 +139,8 @@ impl KeySelection {
         self.named_key() == Some(key)
     }
 
-    /// Like `has`, but also checks that `key` is in the range `keys`. Use it for a key that no request for `keys`
-    /// returned.
+    /// True if `key` is selected. `has` assumes that `key` is in the range `keys`, as any key in a response is. This
+    /// method checks the range too.
     pub(crate) fn covers(&self, key: &Bytes) -> bool {
         let pb::Keys { key: first, range_end, .. } = &self.keys;
         (key == first || (key > first && (key < range_end || range_end[..] == [0]))) && self.has(key)
@@ -167,7 +167,7 @@ impl KeySelection {
         self.container.as_ref().is_none_or(is_in) && !self.spared.contains(key)
     }
 
-    /// Returns the number of keys that `without_deletions_after` has left out.
+    /// Returns the number of keys that were excluded because their deletion began too late (`without_deletions_after`).
     pub fn spared_count(&self) -> usize {
         self.spared.len()
     }
@@ -227,8 +227,8 @@ impl KeySelection {
         escaped_line(self.container.as_ref().unwrap_or(&self.keys.key))
     }
 
-    /// True if `gap`, a gap in the kept history, may affect the selection. False for the gap of an unselected key, and
-    /// for that of a prefix within another namespace.
+    /// True if `gap`, a key or prefix whose older history is missing, may affect the selection. False if it is a single
+    /// key that is not selected, or a prefix within another namespace.
     fn may_be_in(&self, gap: &pb::Gap) -> bool {
         if gap.is_single_key {
             return self.has(&gap.key);
@@ -251,8 +251,8 @@ impl KeySelection {
     /// Returns those of `gaps` that affect the selection and whose keys lack history until after the revision `from`.
     /// The gaps that every cluster has for its events and leases are left out.
     pub fn notable_gaps<'a>(&'a self, gaps: &'a [pb::Gap], from: i64) -> impl Iterator<Item = &'a pb::Gap> {
-        // Check the standard prefix too: the server keeps no history of the events and leases there, whatever the
-        // prefix of this cluster is.
+        // By default the server keeps no history of the events and leases below the standard prefix, even if this
+        // cluster uses another prefix. So expect those gaps below both prefixes.
         let registries = [self.registry.clone(), KubeRegistry::new(KubeRegistry::STANDARD)];
         let is_routine = move |key: &[u8]| {
             let object = [key, b"x"].concat();
@@ -284,7 +284,7 @@ impl KeySelection {
                 (false, true) => "without --history-retention, only Kubernetes' objects have history",
                 (false, false) => "skipped or forgotten",
             };
-            // Behind that reason, "all keys" would read as if all keys had history.
+            // Omit the list of keys: "only Kubernetes' objects have history ...: all keys" would read as if all had it.
             if is_of_other_keys && keys == [ALL_KEYS] {
                 return Some(format!("{reason} before {begins}"));
             }

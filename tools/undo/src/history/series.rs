@@ -1,4 +1,5 @@
-//! Finds the changes without a known author that one script made in a series. Each other such change gets its own undo.
+//! Among the changes without a known author, finds the series that one script wrote. A series may form one batch. The
+//! other changes without an author are listed, and undone, one revision at a time.
 //!
 //! Times are exact only to a second, so a few similar writes in one folder may come from two people. Many similar
 //! writes are taken for a script's. If most of them share a pattern in the key or the value, a write that breaks the
@@ -29,8 +30,8 @@ pub(super) fn patterns(key: &[u8], value: &[u8]) -> WritePatterns {
     [letters(key), letters(value), hash(value)]
 }
 
-/// Clears the `author` of each unleased entry with `patterns` that belongs to no series, so that it is not batched with
-/// other revisions. `entries` must be in revision order.
+/// Clears the `author` of each entry that seems to belong to no script's series, so that it is not batched with other
+/// revisions. Only entries that have `patterns` and no lease are examined. `entries` must be in revision order.
 pub(super) fn find_authors(entries: &mut [BatchEntry]) {
     let unknown = Vec::from_iter(entries.iter_mut().filter(|entry| entry.patterns.is_some() && !entry.is_leased));
     let mut writes = HashMap::<_, usize>::new();

@@ -28,9 +28,9 @@ pub(crate) fn compared(old: &[u8], new: &[u8]) -> ValueChanges {
     changes
 }
 
-/// Adds to `changes` the edits of fields that our schema tables lack, and that are `false` or 0 on one side.
-/// `ReadableValue` omits such fields, since a newer apiserver adds some to every object that it writes. So they are
-/// added only if no other field explains the write.
+/// Adds to `changes` the edits of protobuf fields that our Kubernetes schemas lack, and that are `false` or 0 on one
+/// side. `ReadableValue` omits such fields, since a newer apiserver adds some to every object that it writes. So they
+/// are added only if nothing else changed, apart from the generation and bookkeeping annotations.
 fn find_zero_fields(changes: &mut ValueChanges, old: &[u8], new: &[u8]) {
     let is_side_effect = |field: &FieldChange| bookkeeping::is_bookkeeping(field) && !bookkeeping::is_status(field);
     if changes.fields.iter().all(is_side_effect)

@@ -1,11 +1,11 @@
 //! Tells the changes of people and their tools from the writes of controllers.
 //!
-//! `history`, the web UI and the undo of revisions all ask here, so an undo reverses exactly the listed changes. The
-//! answer depends only on the store at the change's revision.
+//! `history`, the web UI and the undo of revisions all use `is_by_user`, so an undo reverses exactly the listed
+//! changes. Its result depends only on the state of the store at the change's revision.
 //!
 //! A write to the `scale` subresource may name no field manager, or an unknown program. It counts as an autoscaler's if
-//! a HorizontalPodAutoscaler targeted the object and allowed the new number of replicas. If a named program scales such
-//! a target to 0, that counts as autoscaling too.
+//! a HorizontalPodAutoscaler targeted the object and allowed the new number of replicas. If the write names a program,
+//! 0 replicas count as allowed, whatever `minReplicas` is.
 
 use objects::ReadableValue;
 use rpc_wire::status;
@@ -74,7 +74,7 @@ impl ChangeStory {
 
     /// True if the change only sets `spec.replicas`, and a HorizontalPodAutoscaler targeted the object and allowed the
     /// new number. Only two kinds of write are checked: one through `scale` by a program that is not a person's tool,
-    /// and one without a field manager, which happens if nobody owned the replicas.
+    /// and one without a field manager, which happens if no `managedFields` entry had `spec.replicas`.
     pub(crate) async fn is_autoscaling(&self, client: &ApiClient, registry: &KubeRegistry) -> Result<bool, Status> {
         let is_scaling = matches!(self.changes.fields.as_slice(), [field] if field.path == REPLICAS);
         if !is_scaling || !(self.changes.authors.is_empty() || has_autoscaler(&self.changes.authors)) {

@@ -1,4 +1,4 @@
-//! Withholds a Service whose cluster IP or node port another Service uses, and a Node whose pod range is taken.
+//! Leaves a Service or Node out of an undo if another object now uses its cluster IP, node port or pod range.
 //!
 //! Kubernetes allocates these addresses when it creates an object, and an undo bypasses that allocation.
 
@@ -73,7 +73,7 @@ pub(super) struct CheckedAddressUsers {
     revision: i64,
 }
 
-/// The living Services or Nodes that already use an address which the plan would give to another object.
+/// The existing Services or Nodes that already use an address which the undo would give to another object.
 pub(super) struct AddressUsers {
     pub(super) folder: &'static str,
     /// Each wanted address that is in use, with the key of the object that has it; `None` if the user may not read all
@@ -99,8 +99,8 @@ pub(super) async fn read_users(
     Ok(all)
 }
 
-/// Returns the Services or Nodes in `folder` that `actions` write, with the highest `as_of` first. If two restored
-/// objects want the same address, this order gives it to the one that had it last.
+/// Returns the Services or Nodes in `folder` that `actions` write, those restored from the latest revision first. If
+/// two restored objects want the same address, this order gives it to the one that had it last.
 fn planned_in(folder: &str, scope: &UndoScope, actions: &[KeyAction]) -> Vec<PlannedAddressUser> {
     let mut actions: Vec<&KeyAction> =
         actions.iter().filter(|action| scope.selection.registry.folder(&action.key) == folder).collect();
@@ -182,7 +182,8 @@ impl UndoPlan {
                 newer.insert(detached(&change.key));
             }
         }
-        // Skip the plan's own Services, because their transactions check `mod_revision` anyway.
+        // Skip the objects that the plan itself writes. If another client has changed one, the `mod_revision` compare
+        // of its transaction detects that.
         for action in &self.actions {
             newer.remove(&action.key);
         }

@@ -1,4 +1,4 @@
-//! The changes that an undo reverses. A range of revisions and `--deleted` both select changes, for the same planner.
+//! The changes that an undo reverses. The user chooses them with a range of revisions or with `--deleted`.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -20,11 +20,11 @@ pub struct ChosenChanges {
     pub(super) since: i64,
     /// The keys whose deletions were found but are not undone, such as Kubernetes' own cleanup, each with the reason.
     pub(super) left_out: BTreeMap<Bytes, LeftOutReason>,
-    /// The opaque objects whose last writes are assumed to be the start of their deletion, each with the warning that
-    /// tells the user so.
+    /// The unreadable (opaque) objects whose last writes are assumed to be part of their deletion, such as setting
+    /// `deletionTimestamp`. Each has the warning that tells the user so.
     pub(super) guessed_starts: BTreeMap<Bytes, String>,
-    /// The revisions of each opaque object's last writes, if they may be either edits or the start of its deletion.
-    /// Such an object is withheld.
+    /// The revisions of each unreadable object's last writes, if they may be either edits or part of its deletion. The
+    /// undo leaves such an object out, because it cannot tell which version to restore.
     pub(super) unknown_starts: BTreeMap<Bytes, RevisionSet>,
     /// The keys and key prefixes whose history is incomplete, so that a change to undo may be missing from `keys`.
     pub(super) lost: Vec<(Bytes, LossReason)>,
@@ -34,8 +34,8 @@ pub struct ChosenChanges {
 pub(super) struct ChosenKey {
     /// The revisions of the key's changes that are to be undone, in ascending order.
     pub(super) revisions: Vec<i64>,
-    /// True if the key is implied: the user has not explicitly selected a change of it, so it is restored only while it
-    /// is missing. Not even `force` then overwrites a recreated key.
+    /// True unless the user chose a change of the key by its revision: `--deleted` found the key, or it belongs to
+    /// another deletion. It is then restored only while it is missing. Not even `force` overwrites a recreated key.
     pub(super) is_implied: bool,
 }
 
@@ -62,8 +62,8 @@ impl ChosenChanges {
                 let story = ChangeStory::new(change);
                 let key = detached(&story.change.key);
                 let deletion = KeyDeletion::of(selection, key.clone(), &story.change);
-                // If the user has named the key, any write of its deletion is selected, because the first write of that
-                // deletion may be older than the kept history.
+                // A deletion may take several writes, and `is_by_user` accepts only the first. If the user has named
+                // the key, accept the later ones too, because the history may no longer have the first.
                 let is_named_deletion =
                     deletion.is_some() && selection.names(&key) && story.edits_in_deletion().is_empty();
                 if is_named_deletion || story.is_by_user(client, selection).await? {
@@ -76,12 +76,12 @@ impl ChosenChanges {
             }
         }
 
-        // Skip the check for gaps in the history if a change was found at each of `revisions`.
+        // If a change was found at each of `revisions`, assume that no gap in the history hides another one.
         if seen.len() == revisions.count() {
             return Ok(chosen);
         }
-        // If all chosen keys are Kubernetes objects, assume that an apiserver wrote these revisions. A gap in the
-        // history of plain (non-Kubernetes) keys is then reported as a loss only if it ends within `revisions`.
+        // If all chosen keys are Kubernetes objects, assume that an apiserver wrote these revisions, and so wrote no
+        // other keys. A gap in the history of non-Kubernetes keys then counts as a loss only if it ends in `revisions`.
         let is_of_apiserver = !chosen.keys.is_empty() && chosen.keys().all(|key| selection.cluster_of(key).is_some());
         for part in parts {
             for gap in gaps::above(client, part, revisions.first() - 1).await? {
@@ -96,9 +96,9 @@ impl ChosenChanges {
         Ok(chosen)
     }
 
-    /// Moves a plain (non-Kubernetes) key from `keys` to `lost` if its first chosen change is one of `creations`, and
-    /// is later than `first`, the range's first revision. `gap` may hide a deletion of the key earlier in the range.
-    /// The key would then not be new, so the undo must not delete it.
+    /// Keeps the undo from deleting a non-Kubernetes key that only seems new: `gap` may hide that the key was deleted
+    /// earlier in the chosen revisions. Moves a key from `keys` to `lost` if its first chosen change is one of
+    /// `creations`, and is later than `first`, the first of the chosen revisions.
     fn doubt_creations(&mut self, creations: &[(Bytes, i64)], first: i64, gap: &pb::Gap) {
         for (key, created) in creations.iter().filter(|(_, created)| *created > first) {
             if self.keys.get(key).is_some_and(|chosen| chosen.revisions.first() == Some(created)) {
@@ -153,8 +153,8 @@ impl ChosenChanges {
         Ok(chosen)
     }
 
-    /// Adds the writes by which a Helm uninstall in `namespace` labelled its release record instead of deleting it.
-    /// They are added only if another change of the same uninstall is already chosen.
+    /// Adds the writes by which a Helm uninstall in `namespace` set the `status` label of its release record. Helm may
+    /// keep the record, so a search for deletions misses them. Another change of that uninstall must already be chosen.
     async fn add_uninstalls(
         &mut self,
         client: &ApiClient,

@@ -1,7 +1,7 @@
 //! Keeps a workload from starting without the data of its volume claims.
 //!
-//! A StatefulSet creates a new, empty claim in place of a missing one. So the claims that a scale-down has deleted
-//! return with the replicas, and any other workload is withheld while one of its claims is gone.
+//! A StatefulSet creates a new, empty claim in place of a missing one. So the undo of a scale-down also restores the
+//! claims that it deleted. A workload is left out of the undo if it needs a claim that is gone and is not restored.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -139,7 +139,7 @@ pub(super) fn withhold_workloads(plan: &mut UndoPlan, gone: &[GoneClaim]) {
     plan.leave_out(|action| claims.get(&action.key).map(|claim| LeftOutReason::ClaimGone((*claim).clone())));
 }
 
-/// A PersistentVolume that had the reclaim policy `Delete`. The plan restores this volume, or a claim bound to it.
+/// A volume or claim that the plan restores, but whose data may be gone: the volume had the reclaim policy `Delete`.
 pub(super) struct DoomedVolume {
     /// The key of the object that the plan restores: either the claim or the volume.
     pub(super) key: Bytes,
@@ -175,9 +175,9 @@ pub(super) async fn read_doomed(
     Ok(doomed)
 }
 
-/// Withholds each claim and volume whose data the provisioner has deleted. The claim would stay `Lost`, because the
-/// provisioner deletes the restored volume again. The other `doomed` entries only get a warning, as all do with
-/// `force`.
+/// Leaves out each claim and volume whose data the provisioner has deleted. The provisioner would delete the restored
+/// volume again, and the claim would stay `Lost`. The other entries of `doomed` are restored with a warning. With
+/// `force`, all entries are.
 pub(super) fn withhold_reclaimed(scope: &UndoScope, plan: &mut UndoPlan, doomed: Vec<DoomedVolume>) {
     let mut reclaimed = HashMap::new();
     for DoomedVolume { key, name, is_reclaimed } in doomed {

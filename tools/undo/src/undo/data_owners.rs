@@ -1,4 +1,4 @@
-//! Withholds a deletion after which the garbage collector would delete a namespace, a definition, a volume or a claim.
+//! Keeps an undo from deleting an object if the garbage collector would then delete a namespace, CRD, volume or claim.
 
 use std::collections::{HashMap, HashSet};
 
@@ -54,7 +54,7 @@ impl DataOwners {
         Ok(found.unwrap_or(DataOwners { keys: HashSet::new(), unreadable: namespaces }))
     }
 
-    /// Follows the `ownerReferences` of the protected objects, among the living objects whose keys contain `common`.
+    /// Finds the `PROTECTED` objects and their owners, among the existing objects whose keys contain the text `common`.
     async fn find(client: &ApiClient, scope: &UndoScope, common: &str) -> Result<DataOwners, Status> {
         let registry = &scope.selection.registry;
         let mut by_name = HashMap::<String, Vec<Bytes>>::new();

@@ -1,4 +1,4 @@
-//! A CustomResourceDefinition is stored as `v1beta1`, and served only as `v1`.
+//! Checks and converts CustomResourceDefinitions, which an apiserver stores as `v1beta1` but serves only as `v1`.
 //!
 //! The stored form has the parts that all versions share, such as a common schema, only once, in `spec`.
 
@@ -14,8 +14,8 @@ const SHARED: [(&str, &str); 4] = [
     ("selectableFields", "selectableFields"),
 ];
 
-/// Checks the `spec` of a stored CustomResourceDefinition for a contradiction that a merge of two of its revisions can
-/// cause. Returns the description of the first one, or `None` if there is none.
+/// Checks the `spec` of a stored CustomResourceDefinition for contradictions, which can arise when an undo reverts some
+/// fields and keeps later edits of others. Returns the description of the first one, or `None` if there is none.
 pub(super) fn contradiction(spec: &Value) -> Option<&'static str> {
     let versions = items(spec, "/versions");
     let count =

@@ -1,14 +1,16 @@
 //! The deletion of one key, and the revision at which it began.
 //!
-//! A deletion may write before it deletes: an apiserver sets a `deletionTimestamp`, and Helm labels its record. The
-//! undo goes back to the version before that *mark*. In an opaque object the mark cannot be read, so these rules apply:
+//! A deletion may write before it removes the key: an apiserver sets a `deletionTimestamp`, and Helm labels its release
+//! record. That write is the *mark*, and the undo restores the version before it. In an *opaque* object, such as an
+//! encrypted one, the mark cannot be read, so these rules apply:
 //!
-//! - Every write since the deletion of its namespace or definition began belongs to that deletion.
-//! - The deletion of a namespace, a definition or Helm's newest record always has a mark. The writes just before the
-//!   deletion count as that mark, and the plan says so.
-//! - Any other object may have no mark. Without `--force`, it is withheld if it was written in the last `SPAN_MS`.
-//! - If a revision has no timestamp, it may be unknown which writes belong to the deletion. The object is then
-//!   withheld. `--force` overrides that only for an object that may have no mark.
+//! - Every write since the deletion of the object's namespace or CRD began belongs to that deletion.
+//! - The deletion of a namespace, a CRD or Helm's newest record always has a mark. The writes just before the deletion
+//!   count as that mark, and the plan warns of this guess.
+//! - Any other object may have no mark. If it was written at most `SPAN_MS` before its deletion, that write may be an
+//!   edit or a mark, so the undo leaves the object out unless `--force` is given.
+//! - If a revision has no timestamp, it may be unknown which writes belong to the deletion. The object is then left
+//!   out. `--force` overrides that only for an object that may have no mark.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -30,11 +32,11 @@ use crate::{ApiClient, ClientError, Deletions, KeySelection, one_key, pb};
 /// A write to an opaque object probably began its deletion if the object, or an object that it contains, is removed
 /// within this time. The limit allows for the namespace controller, which waits 5 seconds before its first deletion.
 pub(super) const LEAD_MS: u64 = 15_000;
-/// Writes to an object with a status count as part of one deletion only if no pause between them is longer than this.
+/// Writes to an opaque object with a status count as one deletion only if no pause between them is longer than this.
 /// The limit is short because controllers write a status all the time. Timestamps are exact to one second.
 const PAUSE_MS: u64 = 2000;
-/// A write counts as an edit if it precedes the object's deletion by more than this, which is also Helm's timeout.
-/// Namespaces and definitions have no such limit: their deletion waits for all their objects.
+/// A write to an opaque object counts as an edit if it precedes the deletion by more than this, which is Helm's default
+/// timeout. Namespaces and CRDs have no such limit: their deletion waits for all their objects.
 pub(super) const SPAN_MS: u64 = 300_000;
 /// The most versions of an opaque object that are examined.
 const VERSIONS_MAX: usize = 1000;
@@ -165,8 +167,8 @@ impl KeyDeletion {
         selection.registry.folder(&self.key) == NAMESPACES || self.facts.as_ref().is_some_and(|it| it.is_namespace)
     }
 
-    /// Returns the reason to let Kubernetes maintain the object instead of restoring it, even if its owner or namespace
-    /// is restored. Returns `None` if there is no such reason, or the user has named the key.
+    /// Returns the reason not to restore the object, even with its owner or namespace: it is an event or a lease, or
+    /// Kubernetes recreates it. Returns `None` if there is no such reason, or the user has named the key.
     pub(super) fn upkeep(&self, selection: &KeySelection) -> Option<LeftOutReason> {
         let folder = selection.registry_of(&self.key).folder(&self.key);
         if selection.names(&self.key) { None } else { self.facts.as_ref()?.why_left_out(folder, ActionKind::Revive) }
@@ -211,8 +213,8 @@ impl KeyDeletion {
         let mut walk = client.back_from(self.key.clone(), self.moment.revision - 1);
         while let Some(change) = walk.next().await? {
             let (Some(version), Some(moment)) = (&change.after, change.moment) else { break };
-            // Skip a write that repeats the previous value. An undo writes an object twice to give it a revision of its
-            // own.
+            // Skip a write that repeats the previous value. An undo makes such writes after it has restored several
+            // objects in one revision (see `own_revisions.rs`).
             if change.before.as_ref().is_some_and(|before| before.value == version.value) {
                 continue;
             }
@@ -301,8 +303,8 @@ impl KeyDeletion {
             writes.position(|(write, replaced)| write.pause_after(replaced) > PAUSE_MS).map_or(0, |nth| nth + 1);
         let count = if likely > 0 { likely } else { possible };
 
-        // Also include the writes without a timestamp that directly precede those, because they may belong to the
-        // deletion as well.
+        // Also include the writes without a timestamp that directly precede the `count` newest ones, because they may
+        // belong to the deletion as well.
         let earlier = versions.iter().take(versions.len().saturating_sub(1)).skip(count);
         let undated = earlier.take_while(|write| write.moment.time_ms == 0).count();
         let moments = versions.iter().take(count + undated).map(|it| it.moment).collect();
@@ -319,21 +321,21 @@ impl KeyDeletion {
             "the writes of the {seconds} s before its deletion count as part of it, so it returns as of revision {}; \
              if they were edits, run `sternpost undo {} --to {} --changed --force`",
             first.revision - 1,
-            // Print the full key, because a namespace given as TYPE/NAME would select its objects too.
+            // Suggest the full key, because `undo namespace/NAME` would revert the objects in the namespace too.
             escaped_line(shell::quoted(OsStr::from_bytes(&self.key))),
             self.written
         ))
     }
 
-    /// True for a namespace, a definition and a Helm release record, whose deletion writes a mark before it removes the
-    /// key.
+    /// True for a namespace, a CRD and a Helm release record. Their deletion always writes a `deletionTimestamp` or a
+    /// label (the mark) before it removes the key.
     pub(super) fn always_has_mark(&self, selection: &KeySelection) -> bool {
         selection.is_container(&self.key) || release_of(&self.key).is_some()
     }
 }
 
-/// Finds the first write of the deletion that has marked or removed `key` at `revision`, and returns its revision. Only
-/// a write that is later than `floor`, and whose previous version is kept, is considered. Returns `None` if there is no
+/// For a `key` that is terminating or removed at `revision`, returns the revision at which its deletion began. Only a
+/// write that is later than `floor`, and whose previous version is kept, is considered. Returns `None` if there is no
 /// such write.
 pub(super) async fn marked_at(
     client: &ApiClient,
@@ -367,7 +369,8 @@ impl PastVersion {
 }
 
 /// Counts how many of the newest `versions` (newest first) belong to the object's deletion, judging by how closely they
-/// precede one of `deletions`. The oldest version is never counted, because the undo needs a version to restore.
+/// precede one of `deletions`: the removals of the object and, for a namespace or CRD, of its contents. The oldest
+/// version is never counted, because the undo needs a version to restore.
 fn writes_of_deletion(versions: &[PastVersion], deletions: &[pb::Moment], has_status: bool) -> usize {
     // Each write with the version that it replaced.
     let writes: Vec<(&PastVersion, &PastVersion)> = versions.iter().zip(versions.iter().skip(1)).collect();
@@ -386,9 +389,9 @@ fn writes_of_deletion(versions: &[PastVersion], deletions: &[pb::Moment], has_st
     let pause_before = |nth: usize| writes.get(nth).map_or(0, |(write, replaced)| write.pause_after(replaced));
     let pause_max = if has_status { PAUSE_MS } else { LEAD_MS };
     let oldest = (opening..writes.len()).find(|nth| pause_before(*nth) > pause_max).unwrap_or(writes.len());
-    // If there was no long pause since the object's creation, take the longest pause as the border between the writes
-    // of its creation and those of its deletion. The first write after the creation belongs to the creation, unless it
-    // is the only write.
+    // If an object without a status had no long pause since its creation, take the longest pause as the border between
+    // the writes of its creation and those of its deletion. The first write after the creation belongs to the creation,
+    // unless it is the only write.
     let never_rested = versions.get(oldest).is_some_and(|version| version.is_creation);
     let oldest = match never_rested && !has_status {
         true => (opening..oldest - 1).rev().max_by_key(|nth| pause_before(*nth)).unwrap_or(opening),

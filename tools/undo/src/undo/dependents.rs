@@ -1,8 +1,8 @@
-//! Completes the deletions of an undo: adds the writes that began them, and the deletions that followed from them.
+//! Extends the undo of a deletion to the writes that began that deletion, and to the deletions that followed from it.
 //!
-//! Only proven dependents are added. An object's deletion follows from that of its namespace or definition if it began
-//! before the namespace or definition was gone. It follows from its owner's deletion if it began before the owner was
-//! recreated. An unreadable object that may be a dependent gets a warning, and is never written.
+//! Only proven dependents are added. An object's deletion follows from that of its namespace or CRD if it began before
+//! the namespace or CRD was gone. It follows from its owner's deletion if it began before the owner was recreated. If
+//! an object is opaque (unreadable) and only may be a dependent, it stays deleted, and the plan warns of it.
 
 use std::collections::{HashMap, HashSet};
 use std::mem::take;
@@ -112,8 +112,8 @@ struct DependentSearch<'a> {
     by_cause: HashMap<DeletionCause, Vec<usize>>,
     /// For the key of each deleted namespace and definition: the first and the last revision of its deletion.
     teardowns: HashMap<Bytes, (i64, i64)>,
-    /// When objects that may own others were deleted, by namespace (`None` is cluster-wide): the revision at which the
-    /// first deletion began, and the time of the last one in milliseconds.
+    /// Maps a namespace (`None` is cluster-wide) to the period in which possible owners were deleted there. The period
+    /// runs from the revision at which the first deletion began to the Unix time, in milliseconds, of the last one.
     owners_went: HashMap<Option<String>, (i64, u64)>,
 }
 
@@ -216,7 +216,7 @@ impl<'a> DependentSearch<'a> {
 
     /// Adds each deletion to the chosen changes, from its first write on. Returns the deletions that are not withheld.
     async fn choose(&mut self, mut deletions: Vec<KeyDeletion>) -> Result<Vec<KeyDeletion>, ClientError> {
-        // Helm puts the label of an uninstall only on the newest record of a release, so older records have no mark.
+        // `helm uninstall` labels only the newest record of a release. It deletes older ones without a prior write.
         let mut newest_records = HashMap::<String, u64>::new();
         for (release, number) in deletions.iter().filter_map(|deletion| release_of(&deletion.key)) {
             let newest = newest_records.entry(release.to_owned()).or_default();
@@ -254,8 +254,8 @@ impl<'a> DependentSearch<'a> {
         if let Some((began, _)) = teardowns.find(|(began, ended)| (*began..=*ended).contains(&deletion.began)) {
             return Ok(DeletionStart::Writes(deletion.writes_after(self.client, *began).await?));
         }
-        // If the user has also chosen the last write before the deletion, nothing needs to be guessed: undo the key's
-        // chosen revisions since its creation.
+        // If the user has also chosen the last write before the deletion, there is no need to guess which writes belong
+        // to the deletion: undo the key's chosen revisions since its creation.
         if changes.has(&deletion.key, deletion.written) {
             let chosen = changes.keys.get(&deletion.key).into_iter().flat_map(|chosen| &chosen.revisions);
             return Ok(DeletionStart::Writes(
@@ -268,8 +268,8 @@ impl<'a> DependentSearch<'a> {
         let LastWrites { moments, are_likely, are_dated } = deletion.last_writes(self.client, selection, floor).await?;
         Ok(match moments.last().zip(moments.first()) {
             _ if are_likely && (*force || has_mark) => DeletionStart::Guess(moments),
-            // Even with `--force`, withhold an object whose deletion always has a mark if its writes are undated: its
-            // last version would be restored with that mark.
+            // A namespace, CRD or Helm record whose last writes have no timestamps is left out even with `--force`. Its
+            // last version is marked for deletion, and would be restored in that state.
             Some((first, last)) if !force || (has_mark && !are_dated) => {
                 DeletionStart::Unknown(RevisionSet::span(first.revision, last.revision))
             }
@@ -278,8 +278,8 @@ impl<'a> DependentSearch<'a> {
     }
 
     fn begin(&mut self, deletion: &mut KeyDeletion, start: DeletionStart) {
-        // In an undo to a moment, the objects that the search starts from have no revision of deletion. Skip them,
-        // because they are in the plan already.
+        // Revision 0 marks an object from which `add_at_moment` starts the search. Skip it, because it is in the plan
+        // already.
         if deletion.moment.revision == 0 {
             return;
         }
@@ -287,8 +287,8 @@ impl<'a> DependentSearch<'a> {
         let key = deletion.key.clone();
         let chosen = changes.imply(&key, deletion.moment.revision);
         let writes = match start {
-            // Choose only the deletion's first write, so that an edit among the terminating object's later writes is
-            // reported as a conflict.
+            // Choose only the deletion's first write. If somebody edited the object while it was terminating, that edit
+            // then counts as a later change that was not chosen, and is reported as a conflict.
             DeletionStart::At(began) => {
                 chosen.revisions.retain(|revision| *revision != deletion.moment.revision);
                 vec![began]
@@ -333,7 +333,8 @@ impl<'a> DependentSearch<'a> {
             ended => self.later = ended?,
         }
         self.later.extend(KeyDeletion::running(self.client, &narrow, since, *now).await?);
-        // The server's history need not reach back to a backup or a snapshot, so it may lack some deletions.
+        // The server's history may begin long after the backup ends, and so lack the deletions in between. Find them by
+        // comparing the keys at `scope.to` with the present ones.
         if self.has_moment_from_backup() {
             let known = HashSet::<Bytes>::from_iter(self.later.iter().map(|deletion| deletion.key.clone()));
             let vanished = KeyDeletion::vanished(self.client, &wide, self.scope.to, *now).await?;

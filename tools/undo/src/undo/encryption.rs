@@ -1,8 +1,8 @@
-//! Leaves out values whose encryption no longer fits their resource.
+//! Leaves out of an undo the values that the apiserver may no longer be able to decrypt.
 //!
-//! One value that an apiserver cannot decrypt fails every list of its resource. The store does not know the apiserver's
-//! configuration, so it infers it from the stored values. The newest write shows the encryption key in use, and every
-//! living value shows a key that can still be read.
+//! One value that an apiserver cannot decrypt fails every list of its resource. The apiserver's encryption settings are
+//! unknown here, so they are inferred from the stored values. A resource's newest write shows which encryption key is
+//! in use. The encryption key of each value that currently exists is assumed to be still readable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -113,8 +113,8 @@ impl ResourceKeys {
         }
     }
 
-    /// Returns a note if the encryption could not be checked, if values return under an earlier encryption key, or if
-    /// no living value confirms their encryption. Returns `None` if there is nothing to report.
+    /// Returns a note for the user if the encryption could not be checked, if restored values use an earlier encryption
+    /// key, or if no existing value shows that their encryption is still readable. Otherwise returns `None`.
     pub(super) fn note(&self, folder: &str) -> Option<String> {
         let resource = escaped_line(resource_name(folder));
         if self.is_unchecked {

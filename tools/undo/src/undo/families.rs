@@ -1,5 +1,5 @@
-//! Orders the objects of an undo: each after its owners, and no workload in an earlier transaction than its data or its
-//! ServiceAccount.
+//! Orders the objects of an undo: each after its owners, and no workload in an earlier transaction than its claims,
+//! volumes, Secrets or ServiceAccount. An *opaque* object is one that cannot be read, such as an encrypted one.
 //!
 //! 1. CustomResourceDefinitions.
 //! 2. Namespaces, each in one transaction with its owners, its ServiceAccount `default` and its ConfigMap
@@ -9,7 +9,7 @@
 //! 5. Workloads and custom resources.
 //! 6. Other opaque objects.
 //! 7. The token Secrets of ServiceAccounts.
-//! 8. The rollouts that `late_rollouts` defers.
+//! 8. The ReplicaSets and ControllerRevisions of opaque workloads, if `late_rollouts.rs` defers them.
 //!
 //! An object with an owner follows that owner instead, in the same transaction if both fit. Objects that own each other
 //! are restored too.
@@ -24,7 +24,7 @@ use crate::history::facts::contains_data;
 pub(super) const WORKLOADS: [&str; 8] =
     ["statefulsets", "deployments", "replicasets", "daemonsets", "jobs", "cronjobs", "controllers", "pods"];
 
-/// The kind of a *family*, which is an owner with its dependents. The variants are in the order of writing.
+/// Decides when an undo writes a *family*, which is an owner with its dependents. Earlier variants are written first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FamilyRank {
     Account,
@@ -66,8 +66,8 @@ impl BranchRank {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ActionGroup<R> {
     pub(super) rank: R,
-    /// For a family whose first object is opaque and returns from a deletion, that object's old `create_revision`;
-    /// otherwise 0. An owner is older than its dependents, so it sorts before them.
+    /// The old `create_revision` of the family's top owner, if that object is unreadable and is deleted or terminating;
+    /// otherwise 0. Its own owners are unknown, but they are older than it, so this sorts them before it.
     created: i64,
     /// The index of the group's first action before the sort. It keeps groups of equal rank apart.
     nth: usize,
@@ -81,9 +81,9 @@ struct Contents {
     has_workload: bool,
 }
 
-/// Sorts `actions` into the order of writing. Each action must already come after those of its owners. A dependent
-/// joins the stage and family of its last owner, because a controller that saw the owner alone would recreate the
-/// dependent.
+/// Sorts `actions` into the order of writing. Each action must already come after those of its owners. A dependent is
+/// written with the owner that is written last: it takes that owner's `stage` and `family`. A controller that saw the
+/// owner alone would recreate the dependent.
 pub(super) fn sort(registry: &KubeRegistry, actions: &mut [KeyAction]) {
     advance_owners(actions);
 
@@ -133,8 +133,8 @@ fn family_rank(registry: &KubeRegistry, first: &KeyAction, contents: Contents) -
     }
 }
 
-/// Moves the owners of a namespace or a definition forward into the stage of that namespace or definition. Otherwise it
-/// would have to wait for its owners, and be written after the objects that it contains.
+/// Moves the owners of a namespace or a CRD forward, so that they are written in the same `UndoStage` as it. Otherwise
+/// the namespace or CRD would have to wait for its owners, and be written after the objects that it contains.
 fn advance_owners(actions: &mut [KeyAction]) {
     let mut needed_by = HashMap::<String, UndoStage>::new();
     for action in actions.iter_mut().rev().filter(|action| !action.deletes()) {
