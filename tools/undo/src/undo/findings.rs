@@ -31,7 +31,7 @@ impl KeyFinding {
 }
 
 /// Calls `visit` with a finding for each key of `selection` that was written after the revision `scope.to`. `selection`
-/// may differ from `scope.selection`.
+/// is a parameter so that a caller can also search outside `scope.selection`, for deleted dependents.
 pub(super) async fn each_difference(
     client: &ApiClient,
     scope: &UndoScope,
@@ -62,8 +62,8 @@ pub(super) async fn each_difference(
             }
             continue;
         }
-        // A version of this key cannot be read, so report the key as lost if the undo would write it. Do not delete a
-        // key that looks new: it may have existed before, in versions that are not kept.
+        // The old or the current version cannot be read. Report the key as lost if it is missing, or if the user asked
+        // to revert or delete it. Never delete it: a key that looks new may have had versions that are not kept.
         let looks_new = change.after.as_ref().is_some_and(|living| living.create_revision > scope.to);
         let is_wanted = (change.before.is_some() && scope.changed) || (looks_new && scope.delete_new);
         if (change.after.is_none() || is_wanted) && !selection.is_ephemeral(&key) {

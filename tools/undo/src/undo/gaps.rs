@@ -8,8 +8,8 @@ use super::left_out::LossReason;
 use crate::client::if_permitted;
 use crate::{ApiClient, ClientError, KeySelection, UndoScope, pb};
 
-/// Returns the gaps in the history of `selection` that end above `revision`. If `selection` has only Kubernetes
-/// objects, the gap that affects only plain (non-Kubernetes) keys is omitted.
+/// Returns the gaps in the history of `selection` that end above `revision`. A compaction may have dropped only the
+/// versions of non-Kubernetes keys. That gap is omitted if `selection` has only Kubernetes objects.
 pub(super) async fn above(
     client: &ApiClient,
     selection: &KeySelection,
@@ -29,8 +29,8 @@ pub(super) fn loss(gap: &pb::Gap) -> (Bytes, LossReason) {
 
 /// Returns the gaps that may hide a deletion after the revision `since`. Three kinds of gap are skipped:
 ///
-/// - The gap of plain (non-Kubernetes) keys, because `--since` begins where their history does.
-/// - A gap that still has every deletion.
+/// - The gap that a compaction has left for non-Kubernetes keys, because `--since` begins where their history does.
+/// - A gap that lacks only overwritten versions, and still has each deletion with the deleted value.
 /// - The gap of a single key that exists now, because that key needs no old value.
 pub(super) async fn of_deletions(
     client: &ApiClient,

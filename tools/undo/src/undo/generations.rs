@@ -1,4 +1,4 @@
-//! Finds the highest generation that clients may have seen of each restored object.
+//! Raises a restored object's `metadata.generation` if clients may have seen a higher one since the restored version.
 
 use std::collections::HashMap;
 
@@ -61,7 +61,8 @@ pub(super) fn needs_edit(action: &KeyAction) -> bool {
     action.revives.is_some() && (action.highest_generation > action.facts.generation || action.facts.is_terminating)
 }
 
-/// Edits a restored object: removes the marks of its deletion, and raises its generation above every later one.
+/// Returns `value` as it must be restored: without the marks of a terminating object, and with a generation above
+/// `action.highest_generation` if a later version had a higher generation than `value`.
 pub(super) fn revived(registry: &KubeRegistry, action: &KeyAction, value: Bytes) -> Result<Bytes, ClientError> {
     if !needs_edit(action) {
         return Ok(value);

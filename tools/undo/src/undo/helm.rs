@@ -1,6 +1,7 @@
-//! Keeps the records of a Helm release consistent: an old record is not put back while a newer one stays.
+//! Keeps a Helm release consistent. Helm stores one *record*, usually a Secret, for each revision of a release.
 //!
-//! Otherwise both records would be `deployed`, and the next upgrade would reuse the newer record's values.
+//! The undo does not revert an old record while a newer one stays. Otherwise both would have the status `deployed`, and
+//! the next upgrade would reuse the newer record's values.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -17,8 +18,8 @@ fn rewritten_record(action: &KeyAction) -> Option<(&str, u64)> {
     if action.guard != 0 && !action.deletes() { release_of(&action.key) } else { None }
 }
 
-/// Returns the keys of the living Helm records that were written after the revision `scope.to`. Only releases in which
-/// one of `actions` overwrites a record are read.
+/// Returns the keys of the existing Helm release records that were written after the revision `scope.to`. Reads only
+/// the releases in which one of `actions` overwrites a record.
 pub(super) async fn recent_records(
     client: &ApiClient,
     scope: &UndoScope,

@@ -27,8 +27,8 @@ pub struct UndoPlan {
     pub notes: Vec<String>,
     /// Suggested commands for the keys that may belong to this undo, but are not in the plan.
     pub further: Vec<SuggestedRetry>,
-    /// The numbers of changed keys and of new keys that are not undone, because the scope lacks `changed` or
-    /// `delete_new`.
+    /// The numbers of changed keys that are not reverted because `UndoScope::changed` is false, and of new keys that
+    /// are not deleted because `UndoScope::delete_new` is false.
     pub spared_changed: usize,
     pub spared_new: usize,
     /// The number of objects that are not written because they differ from their old version only in fields that
@@ -62,10 +62,10 @@ pub struct KeyAction {
     /// `None` if there is no such value, or its facts are all empty.
     pub(super) planned: Option<Box<ValueFacts>>,
     pub(super) present: Option<Box<ValueFacts>>,
-    /// The facts of the old value, which the undo goes back to. `facts.uid` may be emptied to save memory, so use the
+    /// The metadata of the old value, which the undo goes back to. `facts.uid` is emptied to save memory, so use the
     /// action's `uid` instead.
     pub(super) facts: ObjectFacts,
-    /// A revision at which the key had the old value. Unlike `mod_revision`, it lies within the kept history.
+    /// A revision at which to read the old value. The revision that wrote it may be older than the kept history.
     pub(super) as_of: i64,
     /// The revision that wrote the old value.
     pub(super) mod_revision: i64,
@@ -74,15 +74,15 @@ pub struct KeyAction {
     pub(super) deleted: Option<pb::Moment>,
     /// The revisions of the changes that the action reverses; `None` in an undo to a point in time.
     pub(super) reverses: Option<RevisionSet>,
-    /// The highest `metadata.generation` of the old value. For a deleted or terminating object, `find_highest` raises
-    /// it to the highest of all later versions.
+    /// The old value's `metadata.generation`. For a deleted or terminating object, `generations::find_highest` raises
+    /// it to the highest generation of any later version.
     pub(super) highest_generation: i64,
     /// The revision of the transaction that wrote the action; 0 until then.
     pub(super) written_at: i64,
     /// The `mod_revision` that the transaction's compare expects for the key; 0 if the key must not exist.
     pub(super) guard: i64,
-    /// True if the action may stop a running deletion: it replaces a terminating object, or an opaque one, which may be
-    /// terminating.
+    /// True if the action may stop a running deletion: it replaces an object that is terminating, or that may be
+    /// terminating because it is opaque (unreadable, usually encrypted).
     pub(super) stops_deletion: bool,
     pub(super) replaces_secret: bool,
     /// The `metadata.generation` of the living object, if the action reverts that object to an older version; otherwise
@@ -109,18 +109,18 @@ pub struct KeyAction {
     pub(super) late_owners: Option<Box<LateOwners>>,
 }
 
-/// The stages of an undo, in the order of writing. Deletions come last, and objects are deleted before definitions and
-/// namespaces.
+/// The stages of an undo, in the order of writing. Deletions come last, and objects are deleted before
+/// CustomResourceDefinitions and namespaces.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum UndoStage {
     Definition,
-    /// A namespace and the objects that Kubernetes would create in it at once (`MADE_AT_ONCE`). They share a
-    /// transaction.
+    /// A namespace with its `default` ServiceAccount and `kube-root-ca.crt` ConfigMap. They share a transaction,
+    /// because Kubernetes would otherwise create the two objects before the undo restores them.
     Namespace(String),
     #[default]
     Content,
-    /// The ReplicaSets and ControllerRevisions that are written only after the garbage collector has had time to see
-    /// their opaque workloads.
+    /// ReplicaSets and ControllerRevisions that are written after a pause, so that the garbage collector first sees
+    /// their encrypted Deployment or DaemonSet. See `late_rollouts.rs`.
     Rollout,
     ContentDeletion,
     DefinitionDeletion,

@@ -77,8 +77,8 @@ impl KeyAction {
         Ok(format!("{command} -p {patch}"))
     }
 
-    /// Builds a JSON Patch that changes nothing, and fails if the object was edited or recreated since the plan. A
-    /// change of status passes if the object has a generation.
+    /// Builds a JSON Patch that changes nothing, and fails if the object has changed since the plan. It tests the uid
+    /// and the generation, so that a status update does no harm. Without a generation, it tests `resourceVersion`.
     fn tests_before_deletion(&self) -> Value {
         let living = ObjectFacts::of(self.replaced().map_or(&[], |living| living));
         if living.generation == 0 {

@@ -8,7 +8,7 @@ use super::reversal::is_same_object;
 use crate::history::facts::ObjectFacts;
 use crate::{ApiClient, ChangeStory, ClientError, KeySelection, RevisionSet, pb};
 
-/// The last change of a key, apart from the status of an object and the bookkeeping of controllers.
+/// The last change of a key. Status updates, autoscaling and other writes by controllers do not count as edits.
 #[derive(Debug)]
 pub struct LastChange {
     pub kind: LastChangeKind,
@@ -47,7 +47,7 @@ pub enum LastChangeKind {
     Restoration,
     /// The object was restored while it was terminating, and not edited since.
     Revival,
-    /// The version before the change is no longer kept.
+    /// The kind cannot be determined, because the earlier history of the key is no longer kept.
     Unknown,
 }
 
@@ -104,8 +104,8 @@ impl LastChange {
     }
 
     /// Returns the revisions that an undo of this change must reverse. For a recreated key they include the earlier
-    /// deletion, so the key gets its deleted version back. For a recreated namespace or definition they are only the
-    /// start of that deletion, so it stays as it is and gets its objects back.
+    /// deletion, so the key gets its deleted version back. For a recreated namespace or CRD, only the start of that
+    /// deletion is returned: the undo then keeps the new namespace or CRD, and restores the old one's objects.
     pub async fn revisions(&self, client: &ApiClient, selection: &KeySelection) -> Result<RevisionSet, ClientError> {
         let own = self.own_revisions();
         Ok(match self.kind {
@@ -116,14 +116,14 @@ impl LastChange {
             LastChangeKind::Replacement(deleted) if selection.is_container(&self.key) => {
                 RevisionSet::span(deleted, deleted)
             }
-            // Undo the whole span: the key's revisions between `deleted` and its recreation belong to the deletion.
+            // Reverse every write from the start of the deletion, at the revision `deleted`, through the recreation.
             LastChangeKind::Replacement(deleted) => RevisionSet::span(deleted, own.last()),
             _ => own,
         })
     }
 
-    /// Returns the revisions from the change to the newest of `repeats`, without any deletion that preceded a
-    /// recreation.
+    /// Returns the span from this change to the last put that repeated its value. Unlike `revisions`, it never includes
+    /// the deletion before a recreation.
     pub fn own_revisions(&self) -> RevisionSet {
         RevisionSet::span(self.moment.revision, self.repeats.first().copied().unwrap_or(self.moment.revision))
     }
@@ -141,8 +141,8 @@ impl LastChange {
         }
     }
 
-    /// Returns the revision of the deletion's first readable write. For a `Revival`, that is the deletion which was
-    /// stopped. Panics unless `kind` is `Deletion` or `Revival`.
+    /// Returns the revision at which the deletion began, as far as the kept history shows. For a `Revival`, that is the
+    /// deletion which was stopped. Panics unless `kind` is `Deletion` or `Revival`.
     pub async fn deletion_start(&self, client: &ApiClient) -> Result<i64, ClientError> {
         assert!(matches!(self.kind, LastChangeKind::Deletion | LastChangeKind::Revival));
         deletion_start(client, &self.key, self.moment.revision).await

@@ -1,9 +1,10 @@
 //! Restores an object that has both an owner and dependents in two writes: first without its `ownerReferences`.
 //!
-//! The garbage collector remembers the uids of deleted owners, and an undo reuses them. Say a custom resource owns a
-//! Deployment, which owns a ReplicaSet. If the collector sees the ReplicaSet before the Deployment, it looks the
-//! Deployment up, finds its owner among the deleted, and deletes it. No order within a transaction prevents that,
-//! because each type has its own watch. Once the collector has seen the Deployment, it no longer examines it.
+//! The garbage collector remembers the uids of deleted owners, and an undo restores objects with their old uids. Say a
+//! custom resource owns a Deployment, which owns a ReplicaSet. If the collector's watches deliver the ReplicaSet first,
+//! the collector fetches the Deployment, remembers the custom resource as deleted, and deletes the Deployment. No order
+//! within a transaction prevents that, because each type has its own watch. Once the Deployment's own watch event has
+//! arrived, the collector no longer makes that check, so the `ownerReferences` can be added.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -47,8 +48,8 @@ pub(super) async fn mark(client: &ApiClient, scope: &UndoScope, actions: &mut [K
     let is_definition =
         |action: &&KeyAction| action.guard == 0 && selection.registry.folder(&action.key) == DEFINITIONS;
     let definitions: HashSet<Bytes> = written().filter(is_definition).map(|action| action.key.clone()).collect();
-    // The owners of an opaque object cannot be read. Operators often create Secrets, so if the plan restores an opaque
-    // object, every custom resource counts as having dependents.
+    // The owner references of an opaque (unreadable) object are unknown, and an encrypted Secret often belongs to a
+    // custom resource. So if the plan restores an opaque object, every custom resource counts as having dependents.
     let has_opaque = written().any(|action| action.guard == 0 && action.facts.is_opaque);
     let is_custom =
         |action: &KeyAction| selection.registry.parse(&action.key).is_some_and(|key| key.definition().is_some());

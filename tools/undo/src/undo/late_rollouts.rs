@@ -1,10 +1,11 @@
-//! Restores the rollouts of an opaque Deployment or DaemonSet after the garbage collector has seen that workload.
+//! Delays the ReplicaSets or ControllerRevisions (*rollouts*) of a restored Deployment or DaemonSet that is *opaque*:
+//! unreadable, usually because it is encrypted.
 //!
-//! A *rollout* is a ReplicaSet or a ControllerRevision. The collector deletes a restored workload with a restored owner
-//! if it sees one of the workload's dependents first (see `late_owners`). The `ownerReferences` of an opaque workload
-//! cannot be removed for a first write, so its rollouts are written later instead. They are opaque too, but their names
-//! show the owner: the ReplicaSet `web-7fc574699b` belongs to the Deployment `web`. Meanwhile the workload's controller
-//! may recreate the current rollout from its template, and the undo then keeps that new rollout.
+//! The garbage collector deletes a restored workload with a restored owner if it sees one of the workload's dependents
+//! first (see `late_owners`). The `ownerReferences` of an opaque workload cannot be removed for a first write, so its
+//! rollouts are written later instead. They are opaque too, but their names show the owner: the ReplicaSet
+//! `web-7fc574699b` belongs to the Deployment `web`. Meanwhile the workload's controller may recreate the current
+//! rollout from its template, and the undo then keeps that new rollout.
 //!
 //! The rollouts of a StatefulSet do not wait. Without them, its controller would ignore the partition of an unfinished
 //! update, and start every pod from the new template.
@@ -33,8 +34,8 @@ const REPLICA_SETS: &str = "replicasets";
 pub(super) struct PossibleOwners(HashMap<String, i64>);
 
 impl PossibleOwners {
-    /// Reads when the living custom resources were created, because an earlier undo may have restored a workload's
-    /// owner. Reads nothing unless `actions` restore a rollout of an opaque workload.
+    /// Reads the `create_revision` of the existing custom resources: a recent one may be a workload's owner that an
+    /// earlier undo has restored. Reads nothing unless `actions` restore a rollout of an opaque workload.
     pub(super) async fn read(client: &ApiClient, scope: &UndoScope, actions: &[KeyAction]) -> Result<Self, Status> {
         let registry = &scope.selection.registry;
         let mut owners = PossibleOwners::default();
@@ -58,7 +59,7 @@ impl PossibleOwners {
     }
 
     /// True if a custom resource in the namespace of `key`, or a cluster-scoped one, was created after the revision
-    /// `since`. It may then be a restored owner.
+    /// `since`. Such a resource may be the restored owner of the workload.
     fn have_returned(&self, registry: &KubeRegistry, key: &[u8], since: i64) -> bool {
         let namespace = registry.parse(key).and_then(|object| object.namespace).unwrap_or_default();
         [namespace, ""].into_iter().any(|name| self.0.get(name).is_some_and(|created| *created > since))

@@ -32,8 +32,8 @@ impl LeaseObjection {
 }
 
 impl LeasedKeys {
-    /// Returns the reason to withhold a key, if there is one. `wanted_lease` is the lease id of the version to write,
-    /// and `living_lease` that of the living version. 0 means no lease, or no such version.
+    /// Returns the reason not to write a key, if there is one. `wanted_lease` is the lease id of the version to write,
+    /// and `living_lease` that of the current version. 0 means no lease, or no such version.
     pub fn objection(self, wanted_lease: i64, living_lease: i64) -> Option<LeaseObjection> {
         match self {
             LeasedKeys::Write => None,

@@ -34,17 +34,17 @@ pub enum LeftOutReason {
     Controlled(String),
     /// The object's owners, listed by kind and name, are gone.
     OwnerGone(String),
-    /// Like `OwnerGone`, for an object that the user has selected.
+    /// Like `OwnerGone`, but the user has explicitly selected the object, so the undo counts as incomplete.
     Orphan(String),
     Excepted,
     /// Later writes have replaced the whole change, so nothing is left to undo. The text says what they did.
     Spared(String),
-    /// The object's namespace or definition, which has this key, is deleted.
+    /// The object's namespace or CustomResourceDefinition is deleted. The field is the key of that namespace or CRD.
     ContainerGone(Bytes),
     Unreadable,
     NameTaken,
     OtherVersion,
-    /// The object is an opaque pod, Job or endpoint, which may have finished or have a controller.
+    /// The object is an unreadable pod, Job or endpoint. It may have finished, or its controller may recreate it.
     MayBeRoutine,
     /// The object is opaque, and was written during a Helm operation that is being undone. It may or may not belong to
     /// that release.
@@ -81,7 +81,8 @@ pub enum LeftOutReason {
     /// The undo would delete an object that the named workload uses. Undoing the given revisions instead, if there are
     /// any, restores the object that had the key before.
     InUse(String, Option<RevisionSet>),
-    /// An opaque object got writes at these revisions, which may be edits or the start of its deletion.
+    /// The deleted object is unreadable, so its writes at these revisions may be edits or the start of its deletion.
+    /// The undo cannot tell which version to restore.
     UnknownStart(RevisionSet),
 }
 
@@ -97,9 +98,9 @@ impl ObjectFacts {
         })
     }
 
-    /// Returns the reason why this deleted object is not restored, now that another object has its key. A recreated
-    /// claim counts as withheld, which makes the undo incomplete, because no user has chosen the new claim. Any other
-    /// object counts as spared.
+    /// Returns the reason why this deleted object is not restored, now that another object has its key. For most types
+    /// that is `Spared`: nothing is left to undo. A recreated PersistentVolumeClaim makes the undo incomplete instead,
+    /// because the new claim lacks the old one's data.
     pub(super) fn replacement(&self, folder: &str) -> LeftOutReason {
         match folder {
             CLAIMS => LeftOutReason::ClaimMadeAgain(self.volume.clone().filter(|name| !name.is_empty())),
@@ -227,8 +228,8 @@ impl LeftOutReason {
         matches!(self, Self::Event | Self::Lease | Self::Repaired | Self::Controlled(_) | Self::Finished)
     }
 
-    /// True if this reason leaves the object with the change that was to be undone. The plan then keeps the objects
-    /// that it may need (see `MayBeNeeded`).
+    /// True if the unwanted change stays in effect on the object. The plan then deletes no other object, because this
+    /// one may still refer to it (see `MayBeNeeded`).
     pub(super) fn keeps_change(&self) -> bool {
         matches!(
             self,
@@ -273,7 +274,7 @@ impl UndoPlan {
         self.left_out.iter().filter(move |(_, why)| is_wanted(why)).map(line_of_key)
     }
 
-    /// Explains each withheld key: the request covers it, but it cannot be checked, or not be written without harm.
+    /// Explains each *withheld* key: the user asked to undo it, but the write could do harm, or cannot be checked.
     pub fn withheld_keys(&self) -> impl Iterator<Item = Explanation> {
         self.explained(LeftOutReason::is_withheld)
     }
@@ -297,8 +298,8 @@ impl UndoPlan {
         [if force { " --force" } else { "" }, if leased { " --leased" } else { "" }].concat()
     }
 
-    /// True if changes were chosen, no key is lost or withheld, and every key that the user has selected is in the
-    /// plan, spared or given as `--except`.
+    /// True if the undo reverses at least one change and misses nothing: no key is lost or withheld, and no explicitly
+    /// selected key is left out, except as `Spared` or `Excepted`. Always false for an undo to a point in time.
     pub fn is_complete(&self) -> bool {
         let Some(UndoScope { changes, .. }) = &self.scope else { return false };
         let stays = |(key, why): &(Bytes, LeftOutReason)| {
@@ -345,11 +346,11 @@ pub enum LossReason {
     NotKept,
     /// The change is kept, but a compaction has dropped a value that its undo needs.
     ValueNotKept,
-    /// The value at the undo's moment lies in a gap, but the key's last value before its deletion is kept. The number
+    /// The key's value at the undo's target revision is not kept, but its last value before its deletion is. The number
     /// is a revision before that deletion, which the advice passes to `--since`.
     OnlyLastKept(i64),
     Corrupt,
-    /// The history of this key or folder begins only at this revision.
+    /// The history of this key or key prefix begins only at this revision.
     Gap(i64),
 }
 

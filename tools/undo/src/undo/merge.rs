@@ -1,8 +1,8 @@
 //! Applies the reverse of an edit to a later version of its object: a three-way merge.
 //!
-//! A field that the edit left alone keeps its living value. A field that still has the edit's value gets the earlier
+//! A field that the edit left alone keeps its current value. A field that still has the edit's value gets the earlier
 //! one. A field with a third value is a conflict. Say an edit set the image, and an autoscaler then set the replicas:
-//! the image goes back, and the replicas stay. They also stay if the edit had set them too.
+//! the image goes back, and the replicas stay. The autoscaler's value stays even if the edit had also set the replicas.
 //!
 //! - List items are matched by a key such as `name`. A list without one, such as `args` or a Role's `rules`, is one
 //!   field. So is a list that the edit reordered, and a structure that the edit added or removed, such as a probe.

@@ -1,4 +1,4 @@
-//! The rules for objects that cannot be read, such as encrypted ones. Only their keys and revisions are known.
+//! The rules for *opaque* objects: unreadable ones, usually encrypted. Only their keys and revisions are known.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -79,8 +79,8 @@ pub(super) async fn rewritten_namespaces(
     Ok(rewritten)
 }
 
-/// True if the opaque `namespace` may be terminating, and the plan does not write it. It may be terminating if the plan
-/// restores one of its objects that was deleted at most `LEAD_MS` after `written_ms`, the namespace's last write.
+/// True if the plan does not write the opaque `namespace`, although its last write, at `written_ms`, may have begun its
+/// deletion. The evidence is that the plan restores an object in it that was deleted by `written_ms + LEAD_MS`.
 pub(super) fn may_be_terminating(scope: &UndoScope, plan: &UndoPlan, namespace: &Bytes, written_ms: u64) -> bool {
     let was_deleted_then = |action: &KeyAction| {
         action.revives.is_some()
@@ -90,8 +90,8 @@ pub(super) fn may_be_terminating(scope: &UndoScope, plan: &UndoPlan, namespace: 
     plan.actions.iter().any(was_deleted_then) && plan.actions.iter().all(|action| action.key != namespace)
 }
 
-/// Returns the keys in `plan.left_out` that only seem to have been replaced by another object: an earlier undo created
-/// or last wrote the living one. The set is empty unless `scope.kind` is `Moment`.
+/// Returns the keys that `plan.left_out` wrongly reports as replaced by another object: an earlier undo created or last
+/// wrote the current object. The set is empty unless the undo goes back to a point in time.
 pub(super) async fn restored(
     client: &ApiClient,
     scope: &UndoScope,
@@ -109,8 +109,8 @@ pub(super) async fn restored(
     Ok(restored)
 }
 
-/// True if an undo wrote the value that `key` has at `revision`. Skips writes that repeat the previous value, because
-/// the repeated put of `own_revisions.rs` is not marked as an undo's.
+/// True if an undo wrote the value that `key` has at `revision`. Looks past writes that leave the value unchanged: an
+/// undo may put an object a second time (see `own_revisions.rs`), and that put lacks the `is_by_undo` mark.
 async fn is_by_undo(client: &ApiClient, key: &Bytes, revision: i64) -> Result<bool, ClientError> {
     let mut versions = client.back_from(key.clone(), revision);
     while let Some(change) = versions.next().await? {

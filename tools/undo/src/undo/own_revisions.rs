@@ -1,8 +1,8 @@
 //! Writes restored objects once more, each in a revision of its own, so that no controller misses one.
 //!
-//! An apiserver writes one object per revision, and its clients rely on that. It ends a watch that falls behind, and
-//! the client resumes after the last revision that it has seen. If 50 ReplicaSets share that revision, the client never
-//! learns of the rest, and they get no pods.
+//! An apiserver writes one object per revision, and its clients rely on that. When the apiserver ends a slow watch, the
+//! client resumes after the last revision that it has seen. If 50 ReplicaSets share that revision and the watch ended
+//! after the first, the controller never learns of the other 49, and they get no pods.
 
 use std::collections::HashMap;
 
@@ -16,8 +16,8 @@ use crate::{ApiClient, ClientError, KeySelection, KubeRegistry};
 
 impl UndoPlan {
     /// Returns the error message `failure`, with the advice to restart kube-controller-manager if written objects of
-    /// one type may share a revision. Call it if the undo failed before `repeat_shared` finished: running the undo
-    /// again would not repeat those puts.
+    /// one type may share a revision. Call it if the undo failed before `repeat_shared` finished: a second undo skips
+    /// the objects that are restored already, so they would never get their own revisions.
     pub fn with_restart_advice(&self, selection: &KeySelection, failure: String) -> String {
         let registry = &selection.registry;
         let objects =

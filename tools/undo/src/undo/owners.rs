@@ -1,4 +1,4 @@
-//! Restores no object without its namespace, its definition or an owner, and orders the others after their owners.
+//! Leaves out objects whose namespace, CRD or owners are gone, and orders the other objects after their owners.
 
 use std::collections::{HashMap, HashSet};
 
@@ -14,7 +14,7 @@ use crate::history::facts::{ObjectFacts, OwnerLink, contains_data};
 use crate::history::selection::containing;
 use crate::{ApiClient, ClientError, KubeRegistry, UndoPlan, UndoScope, pb};
 
-/// Up to this many owners are looked up one by one. For more, the names of all objects are scanned.
+/// Up to this many owners are read by their keys. For more, one scan of the cluster's keys finds them by name.
 const LOOKUPS_MAX: usize = 32;
 
 /// Leaves out objects whose namespace, CustomResourceDefinition or owners are gone and are not restored. Sorts the
@@ -46,8 +46,8 @@ pub(super) fn leave_orphans_out(
     let mut waiting: Vec<KeyAction> = plan.actions.extract_if(.., lacks_owner).collect();
     present.extend(owners_among(&plan.actions));
 
-    // An object waits until all its owners exist or are planned before it. One such owner is enough only when no other
-    // object is ready.
+    // Each round appends to the plan the objects whose owners all exist or are in the plan already. If a round finds
+    // none, the next round accepts objects with at least one such owner.
     let mut one_is_enough = false;
     loop {
         let is_ready = |action: &mut KeyAction| {
@@ -181,8 +181,8 @@ pub(super) async fn last_change(client: &ApiClient, key: &Bytes, now: i64) -> Re
     let Some(last) = if_permitted(client.back_from(key.clone(), now).next().await)? else { return Ok(None) };
     let Some(end) = client.backup_end else { return Ok(last) };
 
-    // The history may have a gap between the end of the backup or snapshot and the start of the server's history. If
-    // the key's current value differs from the last known change, build the missing change from that value.
+    // This client joins a backup, up to the revision `end`, to the server's history, and changes between the two may be
+    // missing. If the key's current value differs from the last known change, build the missing change from it.
     let Some(living) = if_permitted(client.get(key.clone(), now).await)? else { return Ok(None) };
     if last.as_ref().and_then(|last| last.after.as_ref()) == living.as_ref() {
         return Ok(last);
@@ -192,9 +192,9 @@ pub(super) async fn last_change(client: &ApiClient, key: &Bytes, now: i64) -> Re
     Ok(Some(pb::Change { key: key.clone(), before, after: living, moment, ..Default::default() }))
 }
 
-/// Returns the key of the owner that `link` names, if it is of a built-in type in the namespace of `dependent`, and the
-/// key's last version has the uid in `link`. That owner may be deleted. `None` means that the caller must search by
-/// name.
+/// Derives the key of the owner that `link` names, assuming a built-in type in the namespace of `dependent`. Returns
+/// that key if its last version, even a deleted one, has the uid in `link`. On `None`, the caller must scan the
+/// cluster's keys for the owner's name.
 async fn built_in_owner(
     client: &ApiClient,
     scope: &UndoScope,

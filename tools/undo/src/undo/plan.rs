@@ -1,4 +1,4 @@
-//! Plans an undo: turns the verdict on each key into an action, and orders the reads and the decisions that follow.
+//! Plans an undo: builds an action for each key that needs a write, and then runs the safety checks on those actions.
 
 use std::collections::HashSet;
 
@@ -88,8 +88,8 @@ impl UndoPlan {
         Ok(plan)
     }
 
-    /// Adds the keys that `scope.changes` lists as left out or lost to the plan's `left_out` and `lost`. Skips a key
-    /// that also has a chosen change.
+    /// Copies to the plan the keys that were already found to be left out or lost while the changes were selected.
+    /// Skips a key that also has a change to reverse, because `reversal.rs` decides about that key.
     fn add_unchosen(&mut self, scope: &UndoScope) {
         let ChosenChanges { keys, left_out, lost, .. } = &*scope.changes;
         let left_out = left_out.iter().map(|(key, why)| KeyFinding::LeftOut(key.clone(), why.clone()));
@@ -136,11 +136,12 @@ impl UndoPlan {
     }
 
     /// Checks each deleted object that the plan restores, in the version to be written, which may be older than
-    /// `scope.to`. Leaves an object out if Kubernetes maintains it and the user has not named it, or if it is unknown
-    /// which write began its deletion. Warns if that write was guessed, and of Jobs and CronJobs that may run.
+    /// `scope.to`. Leaves it out if Kubernetes maintains it and the user has not named it. Also leaves it out if the
+    /// start of its deletion, and so the version to restore, is unknown. Adds a warning if that start was guessed, and
+    /// for each Job or CronJob that may run again.
     pub(super) fn review_revived(&mut self, scope: &UndoScope) {
-        // A namespace or definition that was created again needs no write. But if the start of its deletion is unknown,
-        // the plan lacks the objects that were deleted with it, so report `UnknownStart` instead.
+        // A recreated namespace or CRD needs no write, so it was left out as `Spared`. But if the start of its deletion
+        // is unknown, the plan lacks the objects that were deleted with it, so report `UnknownStart` instead.
         for (key, why) in
             self.left_out.iter_mut().filter(|(key, why)| why.is_spared() && scope.selection.is_container(key))
         {

@@ -1,4 +1,4 @@
-//! Shows a plan to the user: the counts, then the steps that destroy data or grant access, then the rest.
+//! Shows a plan to the user: the counts, then the actions that destroy data or grant access, then the other actions.
 
 use std::fmt;
 

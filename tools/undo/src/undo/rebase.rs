@@ -1,6 +1,6 @@
 //! Rebases planned actions onto what others have written since the plan was made.
 //!
-//! A bad edit keeps its controller busy, so the object often changes while the user reads the plan.
+//! That is common: while the user reads the plan, a controller keeps updating the status of the object to be reverted.
 
 use objects::escaped_line;
 use rpc_wire::pb::mvccpb::KeyValue;
@@ -14,8 +14,8 @@ use crate::history::facts::ObjectFacts;
 use crate::history::story::compared;
 use crate::{ApiClient, ChangeStory, ClientError, UndoPlan, pb};
 
-/// The part of a key that identifies an APIService. If one is encrypted, the label that marks it as created by the
-/// apiserver cannot be read, so its key is used instead.
+/// The part of a key that identifies an APIService. An apiserver recreates its own APIServices, and labels them. The
+/// label of an encrypted one cannot be read, so every encrypted APIService counts as one that an apiserver recreates.
 const API_SERVICES: &str = "/apiregistration.k8s.io/apiservices/";
 
 impl UndoPlan {

@@ -1,4 +1,4 @@
-//! Withholds the deletion of an object that a living workload names, such as a Secret that it mounts.
+//! Keeps an undo from deleting an object that an existing workload refers to, such as a Secret that it mounts.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 

@@ -1,7 +1,8 @@
-//! Computes the value that each key would have without the chosen changes, by reversing them one by one, newest first.
+//! Computes the value that each key would have without the *chosen* changes, which are those selected for the undo. It
+//! walks back through the key's history, and reverses them one by one. *Later* changes are newer than a chosen one.
 //!
-//! A user's later write is a conflict even if it leaves the same value, because somebody has chosen that value again.
-//! Writes that an undo has reversed do not count, so several batches of one key can be undone in turn.
+//! A user's later write is a conflict even if it leaves the same value, because that user wanted the value too. A later
+//! write that an undo has already reversed is no conflict, so a key's changes can be undone one after another.
 //!
 //! If later writes have replaced the changes completely, the key is *spared* instead: there is nothing to undo.
 
@@ -32,8 +33,8 @@ pub(super) const CREATED_ANEW: &str = "created it anew";
 
 /// For more keys than this, one scan of the selection's deletions is cheaper than reading each key.
 const SINGLE_READS_MAX: usize = 64;
-/// `may_build_on` assumes that a string longer than this has separately edited parts, so that a later value may still
-/// contain an earlier edit.
+/// A string longer than this is assumed to have parts that are edited separately, like a configuration file. A later
+/// value of such a string may still contain an earlier edit (see `may_build_on`).
 const WORD_BYTES_MAX: usize = 128;
 
 pub(super) async fn each(
@@ -191,25 +192,25 @@ pub(super) struct KeyReversal {
     /// The key's version without the changes reversed so far; `None` if the key would not exist. A conflict is resolved
     /// as `--force` would.
     pub(super) state: Option<KeyValue>,
-    /// True if the user has not explicitly selected a change of this key; see `ChosenKey::is_implied`.
+    /// True if the user has not selected a change of this key, and the undo added it, for example as a dependent.
     pub(super) is_implied: bool,
     /// True if a user has made a later change that is not chosen.
     pub(super) has_other_changes: bool,
     /// Like `has_other_changes`, but undos and the writes that they have reversed do not count.
     pub(super) has_lasting_write: bool,
-    /// The values that later undos wrote. An entry is removed when the walk, going back in time, reaches the write that
-    /// had replaced that value: the write that the undo reversed.
+    /// One entry for each undo that the walk has passed, with the value that it wrote back. The entry is removed when
+    /// the walk reaches the write that this undo reversed, which is the write that had overwritten that value.
     pub(super) restored: Vec<Restored>,
     pub(super) scaler: Option<Scaler>,
     /// Descriptions of the conflicting later writes, such as `deleted it`.
     pub(super) conflicts: Vec<String>,
-    /// Maps the path of each field that changed later to its newest change. The entry is `None` unless a user made that
-    /// change, and not through an undo.
+    /// Maps the path of each field that a later write has changed to the newest such change. The entry is `None` if a
+    /// controller or an undo made that change, and not a user.
     pub(super) later_fields: BTreeMap<String, Option<FieldChange>>,
     /// A description of the newest later edit made while the object was terminating, if any. Reversing the deletion
     /// would drop that edit, so it becomes a conflict.
     pub(super) edit_in_deletion: Option<String>,
-    /// Whether the newest later creation was an undo's; `None` without a later creation.
+    /// Whether an undo made the key's latest recreation; `None` if the walk has passed no recreation.
     pub(super) is_restored: Option<bool>,
     /// Two versions of the key: before the oldest chosen change reversed so far, and after the newest chosen change.
     pub(super) chosen_sides: Option<[Option<KeyValue>; 2]>,
@@ -220,8 +221,8 @@ pub(super) struct KeyReversal {
 pub(super) struct Restored {
     /// The value that the undo wrote; `None` if it deleted the key.
     value: Option<Bytes>,
-    /// True if this undo and an adjacent one may cancel out, because the later one wrote the value that the earlier one
-    /// had replaced. `is_undo_open` ignores both.
+    /// True if this undo is one of two consecutive undos, of which the second wrote back the value that the first had
+    /// replaced. Together they change nothing, so `is_undo_open` ignores both.
     may_cancel_out: bool,
 }
 
@@ -356,8 +357,8 @@ impl KeyReversal {
         }
 
         let is_undone = self.state.as_ref().map(|kv| &kv.value) == living.as_ref().map(|kv| &kv.value);
-        // Report a leased key as a change despite the conflict, so that `verdict.rs` gives the lease as the reason.
-        // Unlike a conflict, the lease is not overridden by `--force`.
+        // For a key with a lease, ignore the conflict here, so that `verdict.rs` leaves the key out for its lease. The
+        // advice for a conflict is `--force`, which would not write such a key.
         let is_leased = scope.leased.objection(lease_of(self.state.as_ref()), lease_of(living.as_ref())).is_some();
         let is_forced = scope.force && !(self.is_implied && is_replaced);
         if later.is_empty() || is_undone || (is_leased && !is_replaced) || is_forced {
@@ -415,7 +416,8 @@ fn is_replaced(before: Option<&KeyValue>, after: Option<&KeyValue>, living: Opti
     let (after, living) = match (after, living) {
         (Some(after), Some(living)) => (after, living),
         (None, Some(living)) => return !before.is_some_and(|deleted| is_blank_account(deleted, living)),
-        // If the change attached a lease, its expiry may have deleted the key, so the change still has an effect.
+        // The key is gone. If the change attached a lease to an existing key, the lease's expiry may have deleted it.
+        // The deletion is then an effect of the change, and does not replace it.
         (Some(after), None) => return after.lease == 0 || before.is_none_or(|before| before.lease == after.lease),
         (None, None) => return false,
     };
@@ -438,8 +440,9 @@ fn is_in_list(path: &str) -> bool {
     path.split('[').skip(1).any(|rest| rest.split_once(']').is_some_and(|(index, _)| index.parse::<usize>().is_ok()))
 }
 
-/// True if the field's `later` value may still contain the effect of `change`. That holds for a list, a map, a text
-/// that is long or has separators, and a number strictly between the change's old and new value.
+/// True if the field's `later` value may still contain the effect of `change`. That holds for a list, a map, and a text
+/// that is long or has separators. It also holds for a number strictly between the change's old and new value, which
+/// reverts the change only in part.
 fn may_build_on(change: &FieldChange, later: Option<&Value>) -> bool {
     let number =
         |value: Option<&Value>| value.and_then(|value| value.as_f64().or_else(|| value.as_str()?.parse().ok()));

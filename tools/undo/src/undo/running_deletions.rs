@@ -1,8 +1,9 @@
-//! Waits for the deletion of a namespace or a definition to finish, because stopping it is unreliable.
+//! Waits for the deletion of a namespace or a CustomResourceDefinition to finish, because stopping it is unreliable.
 //!
-//! A controller that has begun to delete objects goes on, and the ReplicaSet controller waits for the pods that the
-//! terminating namespace has refused. Once the deletion has finished, one undo restores everything. So the undo stops a
-//! deletion only if it is stuck, or would destroy data outside the store: a volume's, or what an operator cleans up.
+//! After a stop, a controller that has begun to delete objects goes on deleting. Also, the ReplicaSet controller keeps
+//! waiting for pods whose creation the terminating namespace has refused. Once the deletion has finished, one undo
+//! restores everything. So the undo stops a deletion only if it is stuck, if the undo would not restore the deleted
+//! objects, or if it would destroy data outside the store: a volume's, or what an operator's finalizer cleans up.
 
 use std::time::Duration;
 

@@ -35,7 +35,7 @@ pub struct UndoScope {
 /// Which values an undo writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UndoKind {
-    /// The living values, with the chosen changes reversed.
+    /// The current values, with the changes in `UndoScope::changes` reversed.
     Changes,
     /// The values at the revision `to`.
     Moment,
@@ -80,8 +80,8 @@ impl UndoScope {
         Ok(UndoScope { kind: UndoKind::Changes, changes: changes.into(), changed: true, delete_new: true, ..moment })
     }
 
-    /// Builds the request to reverse the changes that `sternpost history` lists for `revisions`, within the selections
-    /// in `parts`. `parts` must not be empty.
+    /// Builds the request to reverse the changes that `sternpost history` lists for `revisions`. Only the keys that one
+    /// of `parts` selects are covered. `parts` must not be empty.
     pub async fn of_revisions(
         client: &ApiClient,
         parts: &[KeySelection],
@@ -102,9 +102,9 @@ impl UndoScope {
         UndoScope::of_changes(&selection, changes, to, now)
     }
 
-    /// Returns the last revision before the deletion of the selected key, namespace or definition began. Returns `None`
-    /// if that key is neither deleted nor terminating, or if it was intact at `to`. Also returns `None` for an opaque
-    /// namespace or definition: its last version is from the end of its deletion, so the start is unknown.
+    /// Returns the last revision before the deletion of the selected key, namespace or CRD began. Returns `None` if
+    /// that key is neither deleted nor terminating, or if it was intact at `to`. Also returns `None` for an encrypted
+    /// or otherwise unreadable namespace or CRD, because the write that set its `deletionTimestamp` is unknown.
     pub async fn before_deletion(&self, client: &ApiClient) -> Result<Option<i64>, ClientError> {
         let key = self.selection.container.as_ref().unwrap_or(&self.selection.keys.key);
         let mut versions = client.back_from(key.clone(), self.now);

@@ -1,4 +1,4 @@
-//! Reports the changes that may belong to an undo, but cannot be proven to. Each gets its own suggested command.
+//! Reports related changes that the plan does not cover, and suggests separate undo commands for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

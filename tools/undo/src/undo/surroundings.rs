@@ -15,8 +15,8 @@ use super::{helm, opaque, owners};
 use crate::history::helm_records::release_of;
 use crate::{ApiClient, ClientError, UndoPlan, UndoScope};
 
-/// What the safety rules need to know about objects related to a plan's keys, such as their owners and volumes. With
-/// `force`, the first six fields stay empty.
+/// What the safety rules need to know about objects related to a plan's keys, such as their owners and volumes. The
+/// fields from `encryption` to `object_users` stay empty under `--force`, which skips their rules.
 #[derive(Default)]
 pub(super) struct Surroundings {
     pub(super) encryption: BTreeMap<String, ResourceKeys>,

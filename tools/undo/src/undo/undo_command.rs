@@ -1,4 +1,4 @@
-//! Spells an undo as a command for a shell. A command never covers more keys than it was made for.
+//! Builds the `sternpost undo` commands that are suggested to the user. None selects more keys than it was built for.
 
 use std::collections::BTreeSet;
 use std::slice;
@@ -14,7 +14,7 @@ use crate::history::key_parts::plain_start;
 use crate::history::selection::{containing, with_prefix};
 use crate::{ChangeBatch, Deletions, KeySelection, RevisionSet};
 
-/// The undo command for a batch lists the keys one by one if there are at most this many.
+/// The undo command for a `ChangeBatch`, a group of related changes, lists its keys if there are at most this many.
 const NAMED_KEYS_MAX: usize = 5;
 
 /// The arguments of a suggested `sternpost undo --deleted` command.
@@ -59,7 +59,7 @@ pub enum UndoTarget {
 
 impl UndoTarget {
     /// Builds the target for a selection of several keys: a namespace, all objects or a prefix. Returns `None` if the
-    /// name or prefix cannot be printed verbatim, or if the selection's container is not a namespace.
+    /// name or prefix cannot be printed verbatim, or if the selection is a CRD with its objects.
     pub fn several(selection: &KeySelection) -> Option<UndoTarget> {
         match &selection.container {
             Some(key) => plain(selection.registry.parse(key)?.own_namespace()?.as_bytes()).map(UndoTarget::Namespace),
@@ -98,9 +98,9 @@ impl UndoTarget {
         })
     }
 
-    /// Builds a target that lists each of `keys`. It uses kubectl's TYPE/NAME if all are objects of `cluster` in at
-    /// most one namespace, and `selection` has a container or includes the cluster's prefix, so that the user may look
-    /// them up. Otherwise it lists the literal keys. Returns `None` if a key cannot be printed verbatim.
+    /// Builds a target that lists each of `keys`; `None` if a key cannot be printed verbatim. It uses kubectl's
+    /// TYPE/NAME if all are objects of `cluster` in at most one namespace, and `selection` covers a whole namespace,
+    /// CRD or cluster. Otherwise it lists the literal keys, because the user may not be allowed to search by name.
     fn each_of(selection: &KeySelection, cluster: Option<&KubeRegistry>, keys: &[&Bytes]) -> Option<UndoTarget> {
         let literal = keys.iter().map(|key| plain(key)).collect::<Option<Vec<_>>>()?;
         let may_search =
@@ -153,7 +153,7 @@ impl UndoTarget {
 
 impl KeySelection {
     /// Returns the `--etcd-prefix` flag that confines a command to `cluster`, preceded by a space. Returns an empty
-    /// string without a cluster, and for `/registry` unless `names_cluster` is set.
+    /// string without a cluster, and for the default prefix `/registry` unless this selection must name its cluster.
     pub fn cluster_flag(&self, cluster: Option<&KubeRegistry>) -> String {
         match cluster {
             Some(cluster) if self.names_cluster || *cluster != KubeRegistry::new(KubeRegistry::STANDARD) => {
@@ -179,9 +179,9 @@ impl ChangeBatch {
         plain(&self.place).filter(|folder| self.cluster.is_none() && selection.includes_prefix(folder))
     }
 
-    /// Builds the command that undoes this batch. Returns `None` if the batch's beginning may be missing, if it begins
-    /// in revisions that the replica has missed, or if its target cannot be printed verbatim. Each flag in `flags` must
-    /// be preceded by a space. `flags` must not contain `--etcd-prefix`, which this function adds.
+    /// Builds the command that undoes this batch. Returns `None` if the batch's first changes may be missing, if they
+    /// lie in revisions that the replica has missed, or if the keys cannot be printed verbatim. Each flag in `flags`
+    /// must be preceded by a space. `flags` must not contain `--etcd-prefix`, which this function adds.
     pub fn command(&self, selection: &KeySelection, flags: &str) -> Option<String> {
         let named = self.named_keys().and_then(|keys| UndoTarget::each_of(selection, self.cluster.as_ref(), &keys));
         let target = match named.or_else(|| self.own_folder(selection).map(UndoTarget::Prefix)) {
@@ -197,9 +197,10 @@ impl ChangeBatch {
         Some(target.command_line(&format!(" {}", self.revisions()?), &flags))
     }
 
-    /// Builds the command to suggest for a batch whose beginning was not read. If the batch has several changes and all
-    /// its entries share one revision, the command undoes that revision. Otherwise it lists the last hour's history.
-    /// Returns `None` if `selection` has no printable target.
+    /// Builds the command to suggest for a batch whose first changes may be missing (not read, or not kept). If the
+    /// batch has several changes and all those in `entries` share one revision, the command undoes that revision.
+    /// Otherwise it lists the last hour's history. Returns `None` if `selection` cannot be printed as command
+    /// arguments.
     pub fn command_of_cut(&self, selection: &KeySelection) -> Option<String> {
         let target = UndoTarget::several(selection)?;
         let flags = selection.cluster_flag(self.cluster.as_ref());
@@ -214,7 +215,7 @@ impl ChangeBatch {
 
 impl SuggestedUndo {
     /// Builds the undo for the `deletions` in `selection` between the revisions `since` and `until`. Returns `None` if
-    /// all of them are routine, or if no printable command stays within the selection.
+    /// they include no key that a user may want back, or if no printable command stays within the selection.
     pub fn of(selection: &KeySelection, deletions: &Deletions, since: i64, until: i64) -> Option<SuggestedUndo> {
         let missed = &deletions.missed;
         let shared = missed.shared.as_ref()?;
@@ -253,7 +254,7 @@ impl SuggestedRetry {
         Some(SuggestedRetry { revisions: Some(revisions), ..undo })
     }
 
-    /// Builds a command that undoes `revisions` for the keys in `folder`, which lies outside the undo's cluster.
+    /// Builds a command that undoes `revisions` below the key prefix `folder`, which belongs to another apiserver.
     pub(super) fn of_folder(folder: &[u8], revisions: RevisionSet) -> Option<SuggestedRetry> {
         let target = UndoTarget::Prefix(plain(folder)?);
         Some(SuggestedRetry { command: "undo", target, flags: String::new(), revisions: Some(revisions), to: None })
@@ -278,9 +279,9 @@ impl SuggestedRetry {
         ))
     }
 
-    /// Builds a `sternpost history` command that lists what was deleted since the deletion of the action's namespace or
-    /// definition began. It is not an undo command, because controllers may go on deleting until they are restarted.
-    /// Only the listing, run after that restart, can print an undo command with the right end revision.
+    /// Builds a `sternpost history` command that lists what was deleted since the action's namespace or CRD began to
+    /// terminate. An undo command would need the revision of the last deletion, which is not known yet: controllers may
+    /// go on deleting until they are restarted. Run after that restart, the listing prints the undo command.
     pub(super) fn rest(selection: &KeySelection, action: &KeyAction) -> Option<SuggestedRetry> {
         let target = UndoTarget::object(&selection.registry, &action.key, None)?;
         let undo = SuggestedRetry::undo(selection, &action.key, target, format!(" --deleted --since {}", action.as_of));

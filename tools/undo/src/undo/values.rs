@@ -1,7 +1,7 @@
-//! Keeps a large plan small: it holds only its first values, and reads the others again for each transaction.
+//! Bounds a plan's memory: it holds values up to `HELD_BYTES_MAX`, and rereads the others for each transaction.
 //!
-//! The rules that relate keys to each other see only [`ValueFacts`]. A value is reread in the same way and at the same
-//! revisions as for the plan. So it is the same value, unless the server has dropped it meanwhile.
+//! Safety rules that compare several keys use [`ValueFacts`], a summary that is always in memory. A value is reread in
+//! the same way and at the same revisions as for the plan. So it is the same value, unless the server has dropped it.
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -178,8 +178,8 @@ pub(super) async fn load(
     actions.into_iter().try_for_each(|action| action.finish_value(registry, purpose))
 }
 
-/// True if the value to write may be the result of a three-way merge. It must then be recomputed, because no revision
-/// may have it.
+/// True if the value to write may be the result of a three-way merge. Such a value may never have been stored, so it
+/// must be recomputed instead of reread.
 fn is_merged(action: &KeyAction) -> bool {
     let is_lone_deletion = |set: &RevisionSet| action.revives.is_some() && set.count() == 1;
     action.facts.is_object && action.reverses.as_ref().is_some_and(|set| !is_lone_deletion(set))
@@ -201,8 +201,8 @@ async fn load_run(client: &ApiClient, scope: &UndoScope, run: &mut [&mut KeyActi
     let has_living = run.iter().any(|action| action.guard != 0);
     let living = if has_living { versions_at(client, &keys, scope.now).await } else { vec![None; keys.len()] };
     for ((action, mut before), mut after) in run.iter_mut().zip(wanted).zip(living) {
-        // For a frequently written key, the history may keep the wanted version only as the previous value of the
-        // deletion that follows it. So read that change if the range did not return the version.
+        // The range may lack the version to restore: for a frequently written key, the history may keep that version
+        // only as the previous value of the deletion that followed. In that case, read it from that deletion.
         if !action.deletes() && before.as_ref().is_none_or(|kv| kv.mod_revision != action.mod_revision) {
             let next = client.back_from(action.key.clone(), action.as_of + 1).next().await?;
             before = next.and_then(|change| if change.before_is_corrupt { None } else { change.before });

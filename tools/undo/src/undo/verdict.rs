@@ -49,7 +49,7 @@ impl<'a> VersionPair<'a> {
     }
 
     /// Returns the reason why the key should be left to Kubernetes, if any. `verdict` applies that reason only in an
-    /// undo to a moment, and only if the user has not named the key.
+    /// undo to a point in time, and only if the user has not named the key.
     pub(super) fn objection(&self) -> Option<LeftOutReason> {
         self.old.why_left_out(self.folder, self.kind).or_else(|| self.new.why_left_out(self.folder, self.kind))
     }
@@ -78,8 +78,8 @@ impl<'a> VersionPair<'a> {
 
         let force = self.scope.force;
         let is_change = self.scope.kind == UndoKind::Changes;
-        // The type and dependents of an object below another cluster's prefix are unknown. It may contain data, so
-        // deleting it needs `force`.
+        // An apiserver's object outside this cluster's key prefix belongs to another cluster, so its type and
+        // dependents are unknown. It may contain data, so deleting it needs `force`.
         let is_foreign = is_change && self.folder.is_empty() && self.new.is_of_apiserver();
         match (before, after) {
             (None, _) if (PROTECTED.contains(&self.folder) || is_foreign) && !force => {

@@ -23,8 +23,8 @@ use crate::history::facts::{ObjectFacts, has_status, items, text};
 use crate::{ApiClient, ClientError, KeySelection, KubeRegistry, SuggestedRetry, UndoPlan, pb};
 
 const WATCH_TIME: Duration = Duration::from_secs(5);
-/// Replaces `WATCH_TIME` if a written object is opaque. Such an object may be terminating, and the namespace controller
-/// waits 5 seconds before it acts.
+/// Replaces `WATCH_TIME` if a written object is unreadable. It may be a namespace that is terminating unnoticed, and
+/// the namespace controller waits 5 seconds before it deletes the contents.
 const OPAQUE_WATCH_TIME: Duration = Duration::from_secs(10);
 /// Each newly found `Relapse` extends the polling to at least `QUIET_TIME` from then, because the controller that
 /// caused it may still be working through its queue. The extensions stop after `WATCH_TIME_MAX`.
@@ -71,8 +71,8 @@ impl Relapse {
 
 impl UndoPlan {
     /// Builds the commands that write the keys of `relapses` again, owners first. Repeating the original command would
-    /// not work: it leaves out an object that was deleted while its owner exists, and without a fixed moment it would
-    /// undo the undo.
+    /// not work: it leaves out an object that was deleted while its owner exists. Also, a command without a time or
+    /// revision reverses the key's last change, which may now be the undo itself.
     pub fn retries(&self, selection: &KeySelection, relapses: &[Relapse]) -> Vec<SuggestedRetry> {
         let relapses: HashMap<&Bytes, &Relapse> = relapses.iter().map(|relapse| (&relapse.key, relapse)).collect();
         let is_deleted = |key: &Bytes| relapses.get(key).is_some_and(|relapse| relapse.is_deletion());
@@ -185,8 +185,8 @@ impl<'a> UndoCheck<'a> {
         Ok(self.objects.iter().filter_map(relapse).collect())
     }
 
-    /// Updates each object's `relapse`. Lists the keys folder by folder, and reads a value only if its `mod_revision`
-    /// has changed.
+    /// Updates each object's `relapse`. Lists the keys once for each folder (the key up to its last slash), and reads a
+    /// value only if its `mod_revision` has changed.
     async fn poll(&mut self, client: &ApiClient) -> Result<(), ClientError> {
         let registry = self.registry;
         // List each folder separately: one range over several could include a namespace that the user may not read.

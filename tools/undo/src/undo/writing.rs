@@ -1,4 +1,4 @@
-//! Writes a plan in ordinary transactions, which are guarded by the revisions of the plan.
+//! Writes a plan in ordinary transactions, which compare each key's `mod_revision` with the one that the plan has read.
 
 use std::time::Duration;
 
@@ -25,8 +25,8 @@ const ATTEMPTS_MAX: usize = 20;
 /// terminating. It is a fixed time, because the store cannot tell when they have.
 ///
 /// Until then, apiservers deny that the definition's objects exist, so the garbage collector deletes their dependents.
-/// They also refuse new objects in the namespace, and controllers do not retry those.
-/// The same pause lets the garbage collector see opaque workloads before their rollouts are written.
+/// They also refuse to create objects in the namespace, and controllers do not retry those creations. The same pause
+/// precedes the delayed ReplicaSets and ControllerRevisions of `late_rollouts.rs`.
 pub(super) const HEAD_START: Duration = Duration::from_secs(2);
 
 impl UndoPlan {
@@ -58,8 +58,8 @@ impl UndoPlan {
         let mut attempts = 0;
         let mut paused_at = None;
         while self.written < self.actions.len() {
-            // Recompute the pauses, because dropping an action shifts their indexes. A retried transaction does not
-            // pause again: its `mod_revision` guards would be stale after the pause.
+            // Recompute the pauses, because dropping an action shifts their indexes. `paused_at` keeps a retry from
+            // pausing again: during a second pause, the keys that were just reread could change once more.
             let pauses = self.pauses();
             if pauses.contains(&self.written) && paused_at != Some(self.written) {
                 tokio::time::sleep(HEAD_START).await;
@@ -165,8 +165,8 @@ fn first_txn(actions: &[KeyAction], keys_max: usize) -> &[KeyAction] {
         bytes <= TXN_BYTES
     };
     let fitting = actions.iter().take(keys_max).take_while(fits).count().max(1);
-    // If not all actions fit, end the transaction before the opaque Secrets, claims and volumes. They can then share
-    // the next transaction with the workloads that follow them, which may be their owners.
+    // An unreadable Secret, claim or volume may be owned by any workload that follows it in the plan. So if not all
+    // actions fit, end the transaction before such objects, to let them share the next one with those workloads.
     let opaque_data = actions.iter().take(fitting).position(|action| action.family.rank == FamilyRank::OpaqueData);
     let fitting = opaque_data.filter(|first| *first > 0 && fitting < actions.len()).unwrap_or(fitting);
     let parts_nothing = |end: &usize| match actions.get(end - 1..=*end) {
