@@ -103,7 +103,7 @@ impl RaftStore {
     /// Makes the next scheduled write persist the commit index, unless the disk already has it.
     pub(crate) fn store_commit(&self) {
         let mut index = self.index();
-        index.queue.stores_commit = index.stored_commit < index.hard.commit;
+        index.queue.stores_commit |= index.stored_commit < index.hard.commit;
     }
 
     pub(crate) fn last_synced(&self) -> u64 {

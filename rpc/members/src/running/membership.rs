@@ -274,7 +274,7 @@ impl Membership {
         loop {
             let now = self.view();
             let elected = now.standing.leader.filter(|_| now.standing != before.standing);
-            self.peers.metrics.peers.set_role(self.role(now.standing.leader));
+            self.peers.metrics.peers.set_role(self.role(self.shown_standing().leader));
             if elected.is_some() {
                 self.peers.metrics.peers.count_leader_change();
             }

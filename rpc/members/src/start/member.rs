@@ -87,7 +87,8 @@ pub(crate) fn lock(
     Ok(LockedMember { records, clock, was_outvoted })
 }
 
-/// Starts Raft, opens the keyspace, and serves the peer URLs until the process ends. Blocks; needs a runtime.
+/// Starts Raft, opens the keyspace, and spawns the tasks that serve the peer URLs until the process ends. Blocks during
+/// this start, and then returns the running member. The caller must have entered a Tokio runtime.
 pub(crate) fn serve(
     opening: Opening,
     settings: MemberSettings,

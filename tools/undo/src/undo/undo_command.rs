@@ -189,7 +189,8 @@ impl ChangeBatch {
             None if self.is_wider || self.cluster.as_ref().is_some_and(|it| selection.includes_prefix(it.prefix())) => {
                 UndoTarget::AllObjects
             }
-            // One range deletion may have hit non-Kubernetes keys and several clusters, so select the keys by prefix.
+            // The batch belongs to no single Kubernetes cluster: one range deletion may have hit plain keys and several
+            // clusters. So select its keys by their common prefix.
             None if self.cluster.is_none() => UndoTarget::below(selection, &self.place)?,
             None => UndoTarget::several(selection)?,
         };
