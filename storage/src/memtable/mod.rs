@@ -201,6 +201,19 @@ impl Memtable {
         scanned
     }
 
+    /// The first key in [start, end) that passes `test`. The committer waits meanwhile, so the test must end the search
+    /// after a bounded number of keys.
+    pub(crate) fn find_key(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        mut test: impl FnMut(&[u8]) -> bool,
+    ) -> Option<Bytes> {
+        let data = self.read();
+        let keys = data.keys.range::<[u8], _>((Bound::Included(start), Bound::Unbounded)).map(|(key, _)| key);
+        keys.take_while(|key| end.is_none_or(|end| &key[..] < end)).find(|key| test(key)).cloned()
+    }
+
     /// The changes from `from` up to the revision `upto`, in order, for a watch.
     ///
     /// Stops after the revision in which their weight reaches `max_bytes`, and so returns at least one revision. Stops

@@ -138,12 +138,19 @@ impl ChangeChunks for KeyWalk {
         if let WalkKind::Differences { older, .. } = self.kind {
             view.check(older)?;
         }
-        let (found, next) =
-            view.scan(&KeyRange { start: Key::new(from)?, ..keys.range.clone() }, self.at, self.step_keys)?;
+        let passes = keys.test();
+        let mut rest = KeyRange { start: Key::new(from)?, ..keys.range.clone() };
+        // The search for a namespace jumps from folder to folder instead.
+        if !keys.contains.is_empty() && keys.namespace.is_none() {
+            view.check(self.at)?;
+            let Some(start) = view.skip_unwanted(&rest, &passes)? else { return Ok(None) };
+            rest.start = Key::new(start)?;
+        }
+
+        let (found, next) = view.scan(&rest, self.at, self.step_keys)?;
         self.step_keys = CHUNK_KEYS.min(self.step_keys + self.step_keys / 4 + 1);
         self.from = next.map(|next| keys.namespace.as_ref().and_then(|scan| scan.skip(&next)).unwrap_or(next));
         let mut chunk = GrowingChunk::default();
-        let passes = keys.test();
         for (nth, found) in found.iter().enumerate().filter(|(_, found)| passes(found.key())) {
             let key = found.key().clone();
             if chunk.bytes >= CHUNK_BYTES {
@@ -478,6 +485,37 @@ mod tests {
             let kind =
                 WalkKind::Differences { older, backwards: false, living_only, on_unreadable: OnUnreadable::Fail };
             assert_eq!(run(&keyspace, KeyWalk::new(&keys, keyspace.revision(), kind), &keys).0, expected);
+        }
+    }
+
+    #[test]
+    fn a_search_finds_sparse_keys_in_the_file_and_in_memory_in_few_steps() {
+        let directory = tempfile::tempdir().unwrap();
+        let keyspace = open(&directory);
+        let fill = |folder: &str| {
+            for thousand in 0..20 {
+                put(&keyspace, (0..1000).map(|nth| format!("{folder}/{thousand:02}{nth:03}")));
+            }
+        };
+        fill("b");
+        put(&keyspace, ["a.io/ws/shop/a", "pods/shop/a"].map(str::to_owned).into_iter());
+        keyspace.flush().unwrap();
+        fill("o");
+        put(&keyspace, ["namespaces/shop", "pods/shop/b", "services/specs/shop/a"].map(str::to_owned).into_iter());
+        keyspace
+            .delete_range(DeleteRange { range: KeyRange::single(key("pods/shop/a")), prev_kv: false })
+            .wait()
+            .unwrap();
+
+        let keys = KeyFilter::new(KeyRange::prefix(key("")), "/shop".into(), b"");
+        let kind = WalkKind::Range { keys_only: true, with_deleted: true, on_unreadable: OnUnreadable::Fail };
+        let mut expected = OWN;
+        expected.sort_unstable();
+        for _ in 0..2 {
+            let (found, chunks, _) = run(&keyspace, KeyWalk::new(&keys, keyspace.revision(), kind), &keys);
+            assert_eq!(found, expected);
+            assert!(chunks < 12, "{chunks}");
+            keyspace.flush().unwrap();
         }
     }
 

@@ -51,7 +51,7 @@ impl DbReader {
         &self,
         start: &[u8],
         end: Option<&[u8]>,
-        visit: &mut dyn FnMut(&Bytes, VersionSummary) -> Result<(), Error>,
+        visit: &mut dyn FnMut(&[u8], VersionSummary) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut rows = self.index_from(&layout::key_prefix(start))?;
         let end = end.map(layout::key_prefix);
@@ -59,7 +59,7 @@ impl DbReader {
             if end.as_deref().is_some_and(|end| row_key.value() >= end) {
                 break;
             }
-            let key = layout::unescape(layout::split_index_key(row_key.value())?.0)?;
+            let key = layout::unescaped(layout::split_index_key(row_key.value())?.0)?;
             for version in layout::read_index_row(row_key.value(), row.value())? {
                 let (at, version) = version?;
                 visit(
@@ -69,6 +69,30 @@ impl DbReader {
             }
         }
         Ok(())
+    }
+
+    /// The first key in [start, end) that has a version and passes `test`. The test may see a key several times.
+    /// Errors: `Io`, `Corrupt`.
+    pub(crate) fn find_key(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        mut test: impl FnMut(&[u8]) -> bool,
+    ) -> Result<Option<Bytes>, Error> {
+        let mut rows = self.index_from(&layout::key_prefix(start))?;
+        let end = end.map(layout::key_prefix);
+        while let Some((row_key, row)) = rows.next().in_table("index")? {
+            if end.as_deref().is_some_and(|end| row_key.value() >= end) {
+                break;
+            }
+            // A damaged key must fail the search, and not be passed as another key.
+            layout::unseal("index", row_key.value(), row.value())?;
+            let key = layout::unescaped(layout::split_index_key(row_key.value())?.0)?;
+            if test(&key) {
+                return Ok(Some(Bytes::copy_from_slice(&key)));
+            }
+        }
+        Ok(None)
     }
 
     /// Visits the revision pairs and keys within `revision_range` in the order of revisions, until `visit` returns false.
@@ -97,9 +121,9 @@ impl DbReader {
 
     /// Visits each old version with the lowest compacted revision that drops it, and the bytes of its key and value.
     fn each_old(&self, mut visit: impl FnMut(Revision, u64)) -> Result<(), Error> {
-        let mut newer: Option<(Bytes, Revision)> = None;
+        let mut newer: Option<(Vec<u8>, Revision)> = None;
         self.each_version(&[], None, &mut |key, version| {
-            let replaced = newer.replace((key.clone(), version.at.main)).filter(|(newer, _)| newer == key);
+            let replaced = newer.replace((key.to_vec(), version.at.main)).filter(|(newer, _)| newer == key);
             if let Some(ended) = if version.tombstone { Some(version.at.main) } else { replaced.map(|(_, at)| at) } {
                 visit(ended.max(version.at.main.next()), key.len() as u64 + version.value_bytes);
             }

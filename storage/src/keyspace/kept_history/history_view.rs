@@ -25,6 +25,8 @@ use crate::mvcc::read::{FoundVersion, Sources};
 
 /// The keys that are read under one lock of a memtable.
 const STEP_KEYS: usize = 1024;
+/// The keys that `skip_unwanted` passes in the database file, and in each memtable under one lock.
+const SKIPPED_KEYS_MAX: usize = 8192;
 
 /// The kept history at one moment. It keeps pages of the database file in use: take a new view for each task.
 ///
@@ -49,32 +51,36 @@ pub struct HistoryView {
 
 /// A put or a deletion, without its value. Only the view that found it can fetch the value.
 #[derive(Clone, Debug)]
-pub struct PastVersion(FoundVersion);
+pub struct PastVersion {
+    found: FoundVersion,
+    /// True if the version may have ended at or below the compacted revision, so that a server's rule decides about it.
+    may_be_old: bool,
+}
 
 impl PastVersion {
     /// The key.
     pub fn key(&self) -> &Bytes {
-        self.0.key()
+        self.found.key()
     }
 
     /// The revision pair of this version.
     pub fn place(&self) -> RevisionPair {
-        self.0.revision_pair()
+        self.found.revision_pair()
     }
 
     /// True for a deletion.
     pub fn is_deletion(&self) -> bool {
-        self.0.is_tombstone()
+        self.found.is_tombstone()
     }
 
     /// The length of the value.
     pub fn value_len(&self) -> usize {
-        self.0.numbers().value_len
+        self.found.numbers().value_len
     }
 
     /// The key and its numbers. A deletion has only `mod_revision`.
     pub fn without_value(&self) -> KeyValue {
-        self.0.without_value()
+        self.found.without_value()
     }
 }
 
@@ -252,6 +258,28 @@ impl HistoryView {
         })
     }
 
+    /// Passes the first keys of a range for as long as they are not `wanted`, which is much cheaper than a `scan`.
+    /// Returns the key to go on from, unless the range is done. That key is wanted, or ends a step of bounded work.
+    pub fn skip_unwanted(&self, range: &KeyRange, wanted: &dyn Fn(&[u8]) -> bool) -> Result<Option<Bytes>, Error> {
+        let start = range.start.bytes();
+        let end = range.exclusive_end();
+        let step = || {
+            let mut passed = 0;
+            move |key: &[u8]| {
+                passed += 1;
+                passed > SKIPPED_KEYS_MAX || wanted(key)
+            }
+        };
+
+        self.keyspace.while_open(|| {
+            let mut next = self.sources.db.find_key(start, end.as_deref(), step())?;
+            for memtable in self.sources.memtables() {
+                next = memtable.find_key(start, next.as_deref().or(end.as_deref()), step()).or(next);
+            }
+            Ok(next)
+        })
+    }
+
     /// Hides what may not be true at `at`, where `found` is the newest stored version.
     fn readable(&self, found: FoundVersion, at: Revision) -> Result<Option<PastVersion>, Error> {
         // In a gap, the key may have lived again after a deletion that is still stored.
@@ -268,31 +296,36 @@ impl HistoryView {
         let stays = pair.main >= oldest_retained
             || !found.is_tombstone()
                 && (at > oldest_retained || at_oldest_retained()?.is_some_and(|seen| seen.revision_pair() == pair));
-        if !stays || self.fate_of_key(&found)?.drops(pair) {
+        if !stays {
             return Ok(None);
         }
-        Ok(Some(PastVersion(found)))
+
+        // A put that is still visible above the compacted revision is no old version, so the rule leaves it alone.
+        let rule = self.rule.as_ref().filter(|rule| pair.main < rule.compacted);
+        let rule = rule.filter(|rule| at <= rule.compacted || found.is_tombstone());
+        if let Some(rule) = rule
+            && self.fate_of_key(rule, found.key())?.drops(pair)
+        {
+            return Ok(None);
+        }
+        Ok(Some(PastVersion { found, may_be_old: rule.is_some() }))
     }
 
-    /// What the sweep has yet to do with the key of an old version.
-    fn fate_of_key(&self, found: &FoundVersion) -> Result<KeyFate, Error> {
-        match &self.rule {
-            Some(rule) if found.revision_pair().main < rule.compacted => {
-                let key = found.key();
-                rule.fate_of_key(&self.sources, &self.keyspace.inner.unswept_keys, key, self.retained.of(key))
-            }
-            _ => Ok(KeyFate::default()),
-        }
+    /// What the sweep has yet to do with the old versions of a key.
+    fn fate_of_key(&self, rule: &RuleInView, key: &[u8]) -> Result<KeyFate, Error> {
+        rule.fate_of_key(&self.sources, &self.keyspace.inner.unswept_keys, key, self.retained.of(key))
     }
 
     /// A version with its value. The versions of a key are cheapest newest first. Errors: `Compacted` if a server has kept
     /// the version without its value.
-    pub fn fetch(&self, PastVersion(version): &PastVersion) -> Result<KeyValue, Error> {
+    pub fn fetch(&self, version: &PastVersion) -> Result<KeyValue, Error> {
+        let PastVersion { found: version, may_be_old } = version;
         self.keyspace.while_open(|| {
             let found = self.key_value(version)?;
             if let Some(rule) = &self.rule
+                && *may_be_old
                 && !version.is_tombstone()
-                && !rule.keeps(&self.sources, version, &found.value, self.fate_of_key(version)?)?
+                && !rule.keeps(&self.sources, version, &found.value, self.fate_of_key(rule, version.key())?)?
             {
                 return Err(Error::value_not_kept(version.revision_pair().main, rule.compacted));
             }
@@ -338,11 +371,11 @@ impl HistoryView {
                 if newest_first { RevisionPair { main: Revision(-at.main.0), sub: -at.sub } } else { at }
             };
             let mut first = BinaryHeap::new();
-            let mut meet = |key: &Bytes, at: RevisionPair, is_deletion: bool| {
+            let mut meet = |key: &[u8], at: RevisionPair, is_deletion: bool| {
                 let is_new = first.len() < limit;
                 let counts = revision_range.contains(&at) && at.main <= self.current && wanted(key, is_deletion);
                 if counts && (is_new || first.peek().is_some_and(|(last, _)| rank(at) < *last)) {
-                    first.push((rank(at), key.clone()));
+                    first.push((rank(at), Bytes::copy_from_slice(key)));
                 }
                 if first.len() > limit {
                     first.pop();

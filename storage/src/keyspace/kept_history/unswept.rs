@@ -54,7 +54,7 @@ impl KeyFate {
 }
 
 impl RuleInView {
-    /// True if the value of this put may be given out.
+    /// True if the value of this put, which was written below the compacted revision, may be given out.
     pub(super) fn keeps(
         &self,
         sources: &Sources,
@@ -63,9 +63,6 @@ impl RuleInView {
         of_key: KeyFate,
     ) -> Result<bool, Error> {
         let at = put.revision_pair();
-        if at.main >= self.compacted {
-            return Ok(true);
-        }
         let is_encrypted_later = Some(at) < of_key.encrypted_at;
         let must_outlast = match self.rule.fate(put.key(), value, is_encrypted_later) {
             Fate::Kept => return Ok(true),

@@ -96,16 +96,16 @@ fn stored_sizes(db: &DbReader, start: &[u8], end: Option<&[u8]>) -> Result<KeySi
         effort += 1;
         let bytes = key.len() as u64 + version.value_bytes;
         match sizes.keys.last_mut() {
-            Some((last, size)) if last == key => size.add_older(bytes),
+            Some((last, size)) if *last == key => size.add_older(bytes),
             _ if effort > STEP_VERSIONS => {
-                sizes.next = Some(key.clone());
+                sizes.next = Some(Bytes::copy_from_slice(key));
                 // Only an error ends the walk.
                 return Err(Error::Stopped);
             }
             _ => {
                 let mut size = KeySize::default();
                 size.add_newest(bytes, version.tombstone);
-                sizes.keys.push((key.clone(), size));
+                sizes.keys.push((Bytes::copy_from_slice(key), size));
                 effort += key.len() / KEY_BYTES_PER_VERSION;
             }
         }
