@@ -21,15 +21,17 @@ pub(super) fn policy(matches: &ArgMatches) -> Option<HistoryPolicy> {
     (!policy.retention.is_zero()).then_some(policy)
 }
 
-pub(super) fn version_rule(matches: &ArgMatches) -> KubernetesRule {
-    let is_typed = matches.value_source("history-retention") != Some(ValueSource::DefaultValue);
+pub(super) fn is_retention_given(matches: &ArgMatches) -> bool {
+    matches.value_source("history-retention") != Some(ValueSource::DefaultValue)
+}
 
+pub(super) fn version_rule(matches: &ArgMatches) -> KubernetesRule {
     // Each of the three default prefixes stands for its kind of object, under any prefix.
     let skipped = list(matches, "history-skip");
     let standard = KubeRegistry::new(KubeRegistry::STANDARD);
     let is_kept = |kind: &Ephemeral| skipped.iter().all(|prefix| standard.key(kind.folder(), "") != *prefix);
     KubernetesRule {
-        keeps_other_values: is_typed && !duration(matches, "history-retention").is_zero(),
+        keeps_other_values: is_retention_given(matches) && !duration(matches, "history-retention").is_zero(),
         keeps_plaintext_secrets: is_given(matches, "history-plaintext-secrets"),
         kept_ephemeral: Ephemeral::ALL.into_iter().filter(is_kept).collect(),
     }

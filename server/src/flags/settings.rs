@@ -346,7 +346,10 @@ fn progress_interval(matches: &ArgMatches, warnings: &mut Vec<String>) -> Durati
 /// No flag with an effect contains a secret. Ignored flags such as `--discovery-password` do, and are left out.
 fn summary(matches: &ArgMatches) -> String {
     let changed = |flag: &Flag| {
-        let value = matches.get_raw(flag.name)?.next()?.to_str().filter(|value| *value != flag.default)?;
+        // Given at all, even with its default value, this flag keeps the history of more keys.
+        let always_counts = flag.name == "history-retention" && history::is_retention_given(matches);
+        let value = matches.get_raw(flag.name)?.next()?.to_str();
+        let value = value.filter(|value| always_counts || *value != flag.default)?;
         Some(format!("--{}={}", flag.name, value.escape_debug()))
     };
     let changed: Vec<String> = EFFECTIVE.iter().filter_map(changed).collect();

@@ -584,6 +584,7 @@ fn the_short_help_fits_one_screen_and_both_helps_list_the_commands_first() {
 #[test]
 fn the_settings_line_has_only_changed_flags_and_no_secret() {
     assert_eq!(accepted("--name=default").summary, "all defaults");
+    assert_eq!(accepted("--history-retention=24h").summary, "--history-retention=24h");
     assert_eq!(accepted("--max-txn-ops 7 --discovery-password=secret -name a").summary, "--name=a --max-txn-ops=7");
 }
 
