@@ -104,7 +104,7 @@ impl KubeRegistry {
 
     /// `None` for a key outside the prefix, or directly below it.
     pub fn parse<'a>(&self, key: &'a [u8]) -> Option<ObjectKey<'a>> {
-        let path = str::from_utf8(key).ok()?.strip_prefix(&self.0)?;
+        let path = str::from_utf8(key.strip_prefix(self.0.as_bytes())?).ok()?;
         let (first, mut rest) = path.split_once('/')?;
         if first.contains('.') || first == "services" {
             rest = rest.split_once('/')?.1;
@@ -115,7 +115,7 @@ impl KubeRegistry {
 
     /// The folder that a key is, without its last slash. An apiserver reads such a key to learn the store's revision.
     pub fn bare_folder<'a>(&self, key: &'a [u8]) -> Option<&'a str> {
-        let path = str::from_utf8(key).ok()?.strip_prefix(&self.0)?;
+        let path = str::from_utf8(key.strip_prefix(self.0.as_bytes())?).ok()?;
         let (first, rest) = path.split_once('/').unwrap_or((path, ""));
         let has_group = first.contains('.') || first == "services";
 

@@ -370,15 +370,15 @@ impl HistoryView {
             let rank = |at: RevisionPair| {
                 if newest_first { RevisionPair { main: Revision(-at.main.0), sub: -at.sub } } else { at }
             };
-            let mut first = BinaryHeap::new();
+            let mut first = BinaryHeap::<(RevisionPair, Vec<u8>)>::new();
             let mut meet = |key: &[u8], at: RevisionPair, is_deletion: bool| {
                 let is_new = first.len() < limit;
                 let counts = revision_range.contains(&at) && at.main <= self.current && wanted(key, is_deletion);
-                if counts && (is_new || first.peek().is_some_and(|(last, _)| rank(at) < *last)) {
-                    first.push((rank(at), Bytes::copy_from_slice(key)));
-                }
-                if first.len() > limit {
-                    first.pop();
+                if counts && is_new {
+                    first.push((rank(at), key.to_vec()));
+                } else if counts && let Some(mut last) = first.peek_mut().filter(|last| rank(at) < last.0) {
+                    last.0 = rank(at);
+                    key.clone_into(&mut last.1);
                 }
                 permit.go_on(if counts && is_new { key.len() + size_of::<(RevisionPair, Bytes)>() } else { 0 })
             };
@@ -400,7 +400,7 @@ impl HistoryView {
                     next = scanned.horizon;
                 }
             }
-            Ok(first.into_sorted_vec().into_iter().map(|(at, key)| (rank(at), key)).collect())
+            Ok(first.into_sorted_vec().into_iter().map(|(at, key)| (rank(at), key.into())).collect())
         })
     }
 

@@ -1,8 +1,7 @@
 //! A batch is a group of changes that seem to have one author. It is listed with one command that undoes all of them.
 
-use std::collections::HashSet;
-
 use bytes::Bytes;
+use rustc_hash::FxHashSet;
 
 use super::batch_entry::{BatchEntry, WriteKind, folder, hash};
 use super::helm_records::{HelmStage, release_of};
@@ -35,7 +34,7 @@ pub struct ChangeBatch {
     pub(super) author: Option<u64>,
     pub(crate) place: Bytes,
     pub(super) helm: Option<HelmStage>,
-    pub(super) keys: HashSet<u64>,
+    pub(super) keys: FxHashSet<u64>,
     pub(super) writes: usize,
     /// The revisions of the batch, in two forms. `exact` has no others. `bridged` joins ranges across revisions in
     /// which `history` lists no change, which makes the printed undo command shorter.
@@ -59,7 +58,7 @@ impl ChangeBatch {
             author: entry.author,
             place: entry.place(),
             helm: None,
-            keys: HashSet::from([entry.key_hash]),
+            keys: FxHashSet::from_iter([entry.key_hash]),
             writes: 1,
             bridged: revisions.clone(),
             exact: revisions,

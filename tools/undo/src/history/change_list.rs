@@ -8,10 +8,10 @@
 //! - Both have the same author and the same namespace or folder, share no key, and are at most `PAUSE_MS` apart. For
 //!   non-Kubernetes keys, no other change in their folder may lie between them.
 
-use std::collections::{HashMap, HashSet};
 use std::mem::take;
 
 use bytes::Bytes;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::batch_entry::{BatchEntry, WriteKind, folder, hash};
 use super::batches::{ChangeBatch, PAUSE_MS, STEADY_WRITES};
@@ -38,11 +38,11 @@ pub struct ChangeList<'a> {
     since: i64,
     entries_max: usize,
     cut: Option<pb::Moment>,
-    batches: HashMap<usize, ChangeBatch>,
+    batches: FxHashMap<usize, ChangeBatch>,
     next_number: usize,
     /// Maps the hash of a deleted object, of a Helm release or of a `ChangeBatch::source` to the number of its newest
     /// batch.
-    links: HashMap<u64, usize>,
+    links: FxHashMap<u64, usize>,
     /// The changes of the newest revision, by cluster. More of them may follow.
     newest: Vec<ChangeBatch>,
     /// The last two revisions that changed the selection.
@@ -50,8 +50,8 @@ pub struct ChangeList<'a> {
     revision: i64,
     /// Both map the hash of a folder to the last revision before `newest_revision` that changed a key there. `last_in`
     /// counts the keys directly in the folder, and `last_below` also those in subfolders.
-    last_in: HashMap<u64, i64>,
-    last_below: HashMap<u64, i64>,
+    last_in: FxHashMap<u64, i64>,
+    last_below: FxHashMap<u64, i64>,
     /// The keys that `newest_revision` changed.
     newest_keys: Vec<Bytes>,
     newest_revision: i64,
@@ -66,14 +66,14 @@ impl<'a> ChangeList<'a> {
             since,
             entries_max,
             cut: None,
-            batches: HashMap::new(),
+            batches: FxHashMap::default(),
             next_number: 0,
-            links: HashMap::new(),
+            links: FxHashMap::default(),
             newest: Vec::new(),
             previous: 0,
             revision: 0,
-            last_in: HashMap::new(),
-            last_below: HashMap::new(),
+            last_in: FxHashMap::default(),
+            last_below: FxHashMap::default(),
             newest_keys: Vec::new(),
             newest_revision: 0,
         }
@@ -248,7 +248,7 @@ fn listed(batches: Vec<NumberedBatch>) -> Vec<ChangeBatch> {
 
 /// Sorts batches by their last changes, and drops those whose changes a program repeats often and in later batches.
 /// Such a program would otherwise bury a person's change in the list. Its newest batch always stays, and can be undone.
-fn folded(batches: HashMap<usize, ChangeBatch>) -> Vec<NumberedBatch> {
+fn folded(batches: FxHashMap<usize, ChangeBatch>) -> Vec<NumberedBatch> {
     let mut batches = Vec::from_iter(batches);
     batches.sort_unstable_by_key(|(number, batch)| (batch.last.revision, *number));
     let shapes_of = |batch: &ChangeBatch| {
@@ -256,16 +256,16 @@ fn folded(batches: HashMap<usize, ChangeBatch>) -> Vec<NumberedBatch> {
         let is_bulk = batch.has_deletion && batch.count > batch.writes;
         let stays = is_bulk || batch.first().is_teardown || batch.helm.is_some() || is_manual(batch.tool());
         let entries = if stays || batch.count > batch.entries.len() { &[] } else { batch.entries.as_slice() };
-        HashSet::<_>::from_iter(entries.iter().map(|entry| (entry.shape, entry.kind)))
+        FxHashSet::<_>::from_iter(entries.iter().map(|entry| (entry.shape, entry.kind)))
     };
-    let mut repeats = HashMap::<_, usize>::new();
+    let mut repeats = FxHashMap::<_, usize>::default();
     for (_, batch) in &batches {
         shapes_of(batch).into_iter().for_each(|shape| *repeats.entry(shape).or_default() += 1 + batch.folded);
     }
     repeats.retain(|(_, kind), count| *count >= if *kind == WriteKind::Edit { FOLDED_EDITS } else { STEADY_WRITES });
 
     let mut kept = Vec::<NumberedBatch>::new();
-    let mut heirs = HashMap::<u64, usize>::new();
+    let mut heirs = FxHashMap::<u64, usize>::default();
     for (number, batch) in batches.into_iter().rev() {
         let shapes = shapes_of(&batch);
         let is_repeated = |shape: &(u64, WriteKind)| repeats.contains_key(shape) && heirs.contains_key(&shape.0);

@@ -5,7 +5,7 @@
 //! writes are taken for a script's. If most of them share a pattern in the key or the value, a write that breaks the
 //! pattern is somebody else's, like `timeout=30` in `k1=0 k2=0 timeout=30 k3=0`.
 
-use std::collections::HashMap;
+use rustc_hash::FxHashMap;
 
 use super::batch_entry::{BatchEntry, hash};
 use super::batches::PAUSE_MS;
@@ -34,10 +34,10 @@ pub(super) fn patterns(key: &[u8], value: &[u8]) -> WritePatterns {
 /// revisions. Only entries that have `patterns` and no lease are examined. `entries` must be in revision order.
 pub(super) fn find_authors(entries: &mut [BatchEntry]) {
     let unknown = Vec::from_iter(entries.iter_mut().filter(|entry| entry.patterns.is_some() && !entry.is_leased));
-    let mut writes = HashMap::<_, usize>::new();
+    let mut writes = FxHashMap::<_, usize>::default();
     unknown.iter().for_each(|entry| *writes.entry((entry.shape, entry.key_hash)).or_default() += 1);
 
-    let mut places = HashMap::<u64, Vec<&mut BatchEntry>>::new();
+    let mut places = FxHashMap::<u64, Vec<&mut BatchEntry>>::default();
     for entry in unknown {
         let is_heartbeat = writes.get(&(entry.shape, entry.key_hash)).is_some_and(|count| *count >= HEARTBEATS_MIN);
         entry.author = entry.author.map(|author| hash((author, is_heartbeat)));
@@ -47,7 +47,7 @@ pub(super) fn find_authors(entries: &mut [BatchEntry]) {
     for place in places.values_mut() {
         for run in place.chunk_by_mut(|one, next| next.moment.time_ms <= one.moment.time_ms + PAUSE_MS) {
             let revisions = run.chunk_by(|one, next| one.moment.revision == next.moment.revision).count();
-            let mut usual = HashMap::<(usize, u64), usize>::new();
+            let mut usual = FxHashMap::<(usize, u64), usize>::default();
             for pattern in run.iter().flat_map(|entry| entry.patterns.into_iter().flatten().enumerate()) {
                 *usual.entry(pattern).or_default() += 1;
             }

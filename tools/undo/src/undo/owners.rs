@@ -26,13 +26,16 @@ pub(super) fn leave_orphans_out(
     gone: &HashSet<Bytes>,
     mut present: HashSet<String>,
 ) {
-    let planned = plan.keys();
+    let mut missing: HashSet<&Bytes> = gone.iter().collect();
+    for action in &plan.actions {
+        missing.remove(&action.key);
+    }
     plan.leave_out(|action| {
-        if action.deletes() {
+        if action.deletes() || missing.is_empty() {
             return None;
         }
         let mut containers = scope.selection.containers_of(&action.key).into_iter();
-        containers.find(|key| gone.contains(key) && !planned.contains(key)).map(LeftOutReason::ContainerGone)
+        containers.find(|key| missing.contains(key)).map(LeftOutReason::ContainerGone)
     });
 
     let links = links_of(&plan.actions);

@@ -117,8 +117,8 @@ impl UndoPlan {
 
     /// Moves each action for which `objection` returns a reason to `left_out`, and drops the warnings about its key.
     pub(super) fn leave_out(&mut self, objection: impl Fn(&KeyAction) -> Option<LeftOutReason>) {
-        let refused: Vec<_> =
-            self.actions.iter().filter_map(|action| Some((action.key.clone(), objection(action)?))).collect();
+        let refusal = |action: &KeyAction| objection(action).map(|why| (action.key.clone(), why));
+        let refused: Vec<_> = self.actions.iter().filter_map(refusal).collect();
         let keys: HashSet<&Bytes> = refused.iter().map(|(key, _)| key).collect();
 
         self.actions.retain(|action| !keys.contains(&action.key));
