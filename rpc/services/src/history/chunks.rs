@@ -142,8 +142,7 @@ impl ChangeChunks for KeyWalk {
         let mut rest = KeyRange { start: Key::new(from)?, ..keys.range.clone() };
         // The search for a namespace jumps from folder to folder instead.
         if !keys.contains.is_empty() && keys.namespace.is_none() {
-            view.check(self.at)?;
-            let Some(start) = view.skip_unwanted(&rest, &passes)? else { return Ok(None) };
+            let Some(start) = view.skip_unwanted(&rest, self.at, &passes)? else { return Ok(None) };
             rest.start = Key::new(start)?;
         }
 

@@ -71,30 +71,6 @@ impl DbReader {
         Ok(())
     }
 
-    /// The first key in [start, end) that has a version and passes `test`. The test may see a key several times.
-    /// Errors: `Io`, `Corrupt`.
-    pub(crate) fn find_key(
-        &self,
-        start: &[u8],
-        end: Option<&[u8]>,
-        mut test: impl FnMut(&[u8]) -> bool,
-    ) -> Result<Option<Bytes>, Error> {
-        let mut rows = self.index_from(&layout::key_prefix(start))?;
-        let end = end.map(layout::key_prefix);
-        while let Some((row_key, row)) = rows.next().in_table("index")? {
-            if end.as_deref().is_some_and(|end| row_key.value() >= end) {
-                break;
-            }
-            // A damaged key must fail the search, and not be passed as another key.
-            layout::unseal("index", row_key.value(), row.value())?;
-            let key = layout::unescaped(layout::split_index_key(row_key.value())?.0)?;
-            if test(&key) {
-                return Ok(Some(Bytes::copy_from_slice(&key)));
-            }
-        }
-        Ok(None)
-    }
-
     /// Visits the revision pairs and keys within `revision_range` in the order of revisions, until `visit` returns false.
     /// Returns false in that case. Errors: `Io`, `Corrupt`.
     pub(crate) fn each_in_order(

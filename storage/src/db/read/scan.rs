@@ -108,6 +108,37 @@ impl DbReader {
         tombstones: Tombstones,
         visit: &mut impl FnMut(Bytes, RevisionPair, Version) -> bool,
     ) -> Result<(), Error> {
+        let mut buffer = ScanBuffer::default();
+        self.scan_borrowed(start, end, at, tombstones, |key, found, version| {
+            visit(buffer.copy(key), found, version.to_version_with(|value| buffer.copy(value)))
+        })
+    }
+
+    /// The first key in [start, end) that has a version at or below `at`, and passes `test`. Errors: `Io`, `Corrupt`.
+    pub(crate) fn find_key(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        at: RevisionPair,
+        mut test: impl FnMut(&[u8]) -> bool,
+    ) -> Result<Option<Bytes>, Error> {
+        let mut found = None;
+        self.scan_borrowed(start, end, at, Tombstones::All, |key, _, _| {
+            found = test(key).then(|| Bytes::copy_from_slice(key));
+            found.is_none()
+        })?;
+        Ok(found)
+    }
+
+    /// Like `scan`, with each key and version borrowed from its page.
+    fn scan_borrowed(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        at: RevisionPair,
+        tombstones: Tombstones,
+        mut visit: impl FnMut(&[u8], RevisionPair, Indexed<'_>) -> bool,
+    ) -> Result<(), Error> {
         if end.is_some_and(|end| end <= start) {
             return Ok(());
         }
@@ -117,7 +148,6 @@ impl DbReader {
         let end = end.map(layout::key_prefix);
         let mut rows = seek(&layout::key_prefix(start))?;
         let mut current = CurrentKey::default();
-        let mut buffer = ScanBuffer::default();
 
         while let Some((key, row)) = rows.next().in_table("index")? {
             // Skip the older rows of a visited key. This test comes first: it may apply to most rows.
@@ -136,8 +166,7 @@ impl DbReader {
             if oldest <= at {
                 current.is_visited = true;
                 let (found, version) = layout::read_index_row(key.value(), row.value())?.newest(at)?;
-                let user_key = buffer.copy(&layout::unescaped(prefix)?);
-                if !visit(user_key, found, version.to_version_with(|value| buffer.copy(value))) {
+                if !visit(&layout::unescaped(prefix)?, found, version) {
                     return Ok(());
                 }
             } else if current.skip_row() {

@@ -258,9 +258,16 @@ impl HistoryView {
         })
     }
 
-    /// Passes the first keys of a range for as long as they are not `wanted`, which is much cheaper than a `scan`.
+    /// Passes the first keys of a range for as long as they are not `wanted`, which is cheaper than a `scan` at `at`.
     /// Returns the key to go on from, unless the range is done. That key is wanted, or ends a step of bounded work.
-    pub fn skip_unwanted(&self, range: &KeyRange, wanted: &dyn Fn(&[u8]) -> bool) -> Result<Option<Bytes>, Error> {
+    /// Errors: as `check`.
+    pub fn skip_unwanted(
+        &self,
+        range: &KeyRange,
+        at: Revision,
+        wanted: &dyn Fn(&[u8]) -> bool,
+    ) -> Result<Option<Bytes>, Error> {
+        self.check(at)?;
         let start = range.start.bytes();
         let end = range.exclusive_end();
         let step = || {
@@ -272,7 +279,7 @@ impl HistoryView {
         };
 
         self.keyspace.while_open(|| {
-            let mut next = self.sources.db.find_key(start, end.as_deref(), step())?;
+            let mut next = self.sources.db.find_key(start, end.as_deref(), RevisionPair::last_of(at), step())?;
             for memtable in self.sources.memtables() {
                 next = memtable.find_key(start, next.as_deref().or(end.as_deref()), step()).or(next);
             }
