@@ -48,6 +48,7 @@ pub(super) fn leave_orphans_out(
     let lacks_owner = |action: &mut KeyAction| action.facts.owner_uids().any(|owner| !present.contains(owner));
     let mut waiting: Vec<KeyAction> = plan.actions.extract_if(.., lacks_owner).collect();
     present.extend(owners_among(&plan.actions));
+    let mut dropped: HashSet<Bytes> = waiting.iter().map(|action| action.key.clone()).collect();
 
     // Each round appends to the plan the objects whose owners all exist or are in the plan already. If a round finds
     // none, the next round accepts objects with at least one such owner.
@@ -78,8 +79,10 @@ pub(super) fn leave_orphans_out(
     for orphan in waiting {
         settle_orphan(scope, plan, orphan);
     }
-    let written: HashSet<&Bytes> = plan.actions.iter().map(|action| &action.key).collect();
-    plan.warnings.retain(|(key, _)| written.contains(key) || !planned.contains(key));
+    for action in &plan.actions {
+        dropped.remove(&action.key);
+    }
+    plan.warnings.retain(|(key, _)| !dropped.contains(key));
     for (key, why) in &plan.left_out {
         if contains_data(scope.selection.registry.folder(key))
             && matches!(why, LeftOutReason::OwnerGone(_) | LeftOutReason::Owned(_))
