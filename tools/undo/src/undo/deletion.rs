@@ -163,14 +163,19 @@ impl KeyDeletion {
         !self.lacks_value && self.facts.as_ref().is_some_and(|facts| facts.is_opaque)
     }
 
+    /// The registry folder of the key, in the cluster that the key belongs to.
+    fn folder(&self, selection: &KeySelection) -> &str {
+        selection.registry_of(&self.key).folder(&self.key)
+    }
+
     pub(super) fn is_namespace(&self, selection: &KeySelection) -> bool {
-        selection.registry.folder(&self.key) == NAMESPACES || self.facts.as_ref().is_some_and(|it| it.is_namespace)
+        self.folder(selection) == NAMESPACES || self.facts.as_ref().is_some_and(|it| it.is_namespace)
     }
 
     /// Returns the reason not to restore the object, even with its owner or namespace: it is an event or a lease, or
     /// Kubernetes recreates it. Returns `None` if there is no such reason, or the user has named the key.
     pub(super) fn upkeep(&self, selection: &KeySelection) -> Option<LeftOutReason> {
-        let folder = selection.registry_of(&self.key).folder(&self.key);
+        let folder = self.folder(selection);
         if selection.names(&self.key) { None } else { self.facts.as_ref()?.why_left_out(folder, ActionKind::Revive) }
     }
 
@@ -181,7 +186,7 @@ impl KeyDeletion {
         if selection.names(&self.key) {
             return None;
         }
-        let owner = facts.deleting_owner(selection.registry.folder(&self.key));
+        let owner = facts.deleting_owner(self.folder(selection));
         let owned = owner.map(|owner| LeftOutReason::Owned(owner.to_string()));
         self.upkeep(selection).or(owned).or(facts.is_finished.then_some(LeftOutReason::Finished))
     }
@@ -295,7 +300,7 @@ impl KeyDeletion {
         }
         deletions.push(self.moment);
 
-        let likely = writes_of_deletion(&versions, &deletions, has_status(selection.registry.folder(&self.key)));
+        let likely = writes_of_deletion(&versions, &deletions, has_status(self.folder(selection)));
         // Writes that follow the creation without a pause are a controller's, so they do not count as a possible start
         // of the deletion.
         let mut writes = versions.iter().zip(versions.iter().skip(1));
