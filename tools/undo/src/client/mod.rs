@@ -481,6 +481,8 @@ impl BackwardWalk<'_> {
                 page => page?,
             };
             let oldest = page.last().filter(|_| page.len() as u64 == request.limit).and_then(|last| last.moment);
+            // No revision lies before 1, and `upto: 0` would mean the newest.
+            let oldest = oldest.filter(|oldest| oldest.revision > 1);
             let limit = (request.limit * 4).min(PAGE_VERSIONS_MAX);
             self.request = oldest.map(|oldest| pb::VersionsRequest { upto: oldest.revision - 1, limit, ..request });
             self.page = page.into_iter();
