@@ -230,8 +230,9 @@ impl ClusterHandle {
         &self.shared.reluctant
     }
 
-    /// Records the `members` that this member cannot reach. A follower tells its leader whether the voters that it can
-    /// reach form a quorum without the leader. A leader whose writes are blocked resigns only if some follower says so.
+    /// Records the `members` that this member cannot reach. From them, a follower works out whether it reaches a quorum
+    /// that excludes the leader, and tells the leader. A leader whose writes do not commit steps down only if some
+    /// follower reaches such a quorum, and so could replace it.
     pub fn set_absent(&self, members: BTreeSet<MemberId>) {
         *self.shared.absent.lock() = members;
     }
@@ -255,8 +256,8 @@ impl ClusterHandle {
         outcome.await.unwrap_or(Err(ChangeRefusal::NotNow))
     }
 
-    /// Begins a leadership transfer, to the most advanced member if `to` is `None`. Does not wait for the transfer:
-    /// watch `view` for the new leader.
+    /// Begins a leadership transfer to the member `to`. With `None`, it chooses the live voter with the longest log,
+    /// but prefers one that keeps up and does not avoid the leadership. Does not wait: watch `view` for the new leader.
     pub async fn hand_over(&self, to: Option<MemberId>) {
         self.submit(NodeInput::HandOver(to)).await;
     }

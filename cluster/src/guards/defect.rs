@@ -16,8 +16,8 @@ use crate::node::Departure;
 use crate::records::LogPoint;
 use crate::store::RaftStore;
 
-/// A fault that a member restarts to repair. Only a lost log and a state that differs from the quorum's are recorded on
-/// the disk. Every other defect is found again at the next start, if it still exists.
+/// A fault that a member restarts to repair. Only a lost or diverged log, and a state that differs from the quorum's,
+/// are recorded on the disk. Every other defect is found again at the next start, if it still exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Defect {
     /// The leader has trimmed the log entries that the member needs, or the member's state differs from the quorum's.
@@ -64,8 +64,8 @@ impl Defect {
 /// cluster's. The ban keeps the member from voting again after a restart. Errors: `Io`, `NoSpace`.
 ///
 /// A lost log causes no ban if the table of members lacks this directory's id. No quorum has accepted such a directory,
-/// so it has lost nothing. The other members refuse it anyway, and it may simply have been restored from a snapshot
-/// before they were.
+/// so it has lost nothing, and the other members refuse it anyway. It may also be sound: an operator who restores the
+/// cluster from a backup may have restored this member, but not yet the others.
 pub fn store_departure(
     departure: &Departure,
     own: &PeerGreeting,

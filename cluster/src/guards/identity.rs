@@ -8,12 +8,13 @@
 //! one of the two has the default token.
 //!
 //! A refusal stops a member only if it comes from the member that was called, running on the data directory that it has
-//! *published*: recorded in the table of members, the cluster's replicated membership list. `BothRemoved` comes from
-//! some other member, so it stops the caller only if a quorum, or the only other voter, sends it.
+//! *published*: recorded in the table of members, the cluster's replicated membership list. The exception,
+//! `BothRemoved`, comes from some other member. It stops a running caller only if a quorum, or the only other voter,
+//! sends it.
 //!
 //! If the only voter of a cluster is called by a member with a later table of members, the voter must be running on a
-//! copy of its disk from before the cluster grew. Two kinds of caller do not prove that: one with another token, and
-//! one that `--force-new-cluster` has removed.
+//! copy of its disk from before the cluster grew. Two kinds of caller do not prove that: one whose token is neither the
+//! voter's nor the default, and one that `--force-new-cluster` has removed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -100,9 +101,9 @@ pub enum PeerRefusal {
     /// The sender's member id is known with another data directory, so the sender may have lost its Raft log and votes.
     #[error("this member has run on another data directory before")]
     OtherDirectory,
-    /// Both the sender and the member that it calls were removed, and the receiver now has that member's address. A
-    /// server of an earlier installation could answer the same, and the sender has no directory id to tell them apart.
-    /// Only a sender whose greeting has a `claim` gets this refusal.
+    /// The sender and the member that it calls were both removed, and the receiver now has that member's address. The
+    /// sender knows no directory id for whoever answers there, so it cannot rule out that the receiver belongs to an
+    /// earlier installation with the same ids.
     #[error("it says that this member was removed, and it is not the member that was there")]
     BothRemoved,
     /// Another process answers at the sender's peer URLs, so the sender may be a copy of that member. `Duplicate` and

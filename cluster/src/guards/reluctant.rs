@@ -14,8 +14,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use storage::MemberId;
 
-/// The reluctant members that this member knows of: itself, and those that said so in their last answer to its
-/// heartbeats. Clones share the set, so that the health rules need not wait for the Raft thread.
+/// The members known to avoid the leadership. The set includes this member if it is reluctant, and each other member
+/// that said so in its last heartbeat response. A member also says so for a while after it has resigned as leader
+/// (`node/resignation.rs`). Clones share the set, so that the health rules need not wait for the Raft thread.
 #[derive(Clone, Debug, Default)]
 pub struct ReluctantMembers(Arc<Mutex<BTreeSet<MemberId>>>);
 

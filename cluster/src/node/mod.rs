@@ -319,7 +319,8 @@ impl RaftNode {
         self.drop_unneeded_entries();
         self.store_commit_at_rest();
         let upto = self.pins.limit(self.raw.raft.raft_log.applied);
-        // Keep the entries that a live member lacks: without them it would need a snapshot.
+        // On a leader, `drop_erased` keeps the WAL files that are marked for erasure until every live member has their
+        // entries. A member that lacks a trimmed entry would need a snapshot.
         let others = self.view.table.members.keys().filter(|id| self.leads() && self.is_alive(**id));
         self.store.drop_erased(others.map(|id| self.matched(*id)).fold(upto, u64::min));
         let started =

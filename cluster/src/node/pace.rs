@@ -1,12 +1,13 @@
 //! Transfers the leadership if the followers' disks are much faster than the leader's.
 //!
-//! A quorum of followers can commit without the leader's disk, but the leader's own clients wait for that disk. The
-//! leader measures how long an entry waits for its own fsync, and how long for a quorum of followers. On equal disks,
-//! its own fsync takes at most twice as long, because it may queue behind a running write. One fast follower is not
-//! enough: to be elected, it would need a slow member to fsync its vote, which may take too long every time.
+//! A quorum of followers can commit without the leader's disk, but the leader's own clients wait for that disk. So the
+//! leader times each sampled entry until its own disk has fsynced it, and until a quorum of followers has acknowledged
+//! it. On equal disks, the first time is at most twice the second: the leader's fsync may queue behind a running write.
+//! One fast follower is not enough: to be elected, it would need a slow member to fsync its vote, which may take too
+//! long every time.
 //!
-//! The leader transfers the leadership after one wait of 1.5 election timeouts for its disk, or after several seconds
-//! in which its waits exceed one heartbeat interval.
+//! Only the waits in which the leader's disk counts as slow (`SLOWER_FACTOR`) matter. The leader transfers the
+//! leadership after one such wait of 1.5 election timeouts, or once such waits add up to several seconds.
 
 use std::collections::VecDeque;
 

@@ -229,8 +229,8 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Sends the messages. Returns the members that raft is to probe again: a message was dropped, or the member needs
-    /// a snapshot.
+    /// Sends the messages, or drops them all on a follower whose disk hangs (`is_stalled_follower`). Returns the
+    /// members to report to raft as unreachable: those whose messages were dropped, and those that need a snapshot.
     pub(super) fn send(&self, mut messages: Vec<Message>, around: &mut impl Surroundings) -> Vec<u64> {
         let mut unreached = Vec::new();
         for message in &mut messages {
