@@ -23,8 +23,8 @@ pub struct SharedLog {
 
 impl SharedLog {
     /// Converts a Raft entry to a WAL frame, with the cluster id and the entry's index in its header. A new leader's
-    /// empty entry becomes an empty frame that announces the term. A membership change becomes the same empty frame,
-    /// which fills its position in the log and has no effect when it is applied again.
+    /// empty entry becomes an empty frame that announces the term. A membership change becomes such a frame too, only
+    /// to fill its position in the log: announcing the same term a second time has no effect.
     fn frame(&self, entry: &LogEntry) -> Result<StoredFrame, Error> {
         let mut frame = match entry.is_table || entry.content.is_empty() {
             true => FrameBuffer::new(&FrameHeader::of_term(entry.term)),
@@ -44,7 +44,8 @@ impl Wal for SharedLog {
         self.store.trimmed().next()
     }
 
-    /// Always `None`. Members compare their logs by the digest that each frame's proposer puts into its header.
+    /// Always `None`: this log keeps no digests (hashes of all frames up to a position). Members compare their logs by
+    /// the frame headers instead, each of which has the digest of the frames that its proposer had applied.
     fn digest_near(&self, _: Position) -> Option<(Position, Digest)> {
         None
     }

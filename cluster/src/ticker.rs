@@ -1,4 +1,5 @@
-//! Lets the Raft thread time its own ticks. An idle thread wakes only once per heartbeat, and handles several at once.
+//! Lets the Raft thread time its own ticks. When idle, it wakes only once per heartbeat interval, and then handles all
+//! ticks of that interval together.
 
 use std::sync::Arc;
 use std::time::Duration;

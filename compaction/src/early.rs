@@ -10,7 +10,8 @@ use storage_types::{Revision, SpaceUse};
 
 use crate::ages::RevisionAges;
 
-/// The store is nearly full if less than `1 / FREE_SHARE` of its data limit is free.
+/// The store is nearly full if less than `1 / FREE_SHARE` of its *data limit* is free. That limit is the size at which
+/// puts are refused: the quota, or less if disk space is short.
 const FREE_SHARE: u64 = 8;
 /// Revisions younger than this are never compacted early, so that a client can list and then watch.
 const SPARED: Duration = Duration::from_secs(1);

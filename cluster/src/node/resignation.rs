@@ -144,8 +144,9 @@ impl RaftNode {
         table.majority(is_other) && table.voters().any(could_lead)
     }
 
-    /// True if entries were committed since the last resignation, and this member has had no trouble for a while. A
-    /// commit alone proves nothing: if all links are bad, each new leader still commits its first entry.
+    /// True if this member's last resignation is at least `RELUCTANT_ELECTIONS` old, entries were committed since, and
+    /// it is not timing undelivered entries or lost proposals now. A commit alone proves nothing: if all links are bad,
+    /// each new leader still commits its first entry.
     fn has_resignation_helped(&self) -> bool {
         let is_in_trouble = self.trouble.undelivered_ticks > 0 || self.trouble.complaint_ticks > 0;
         self.raw.raft.raft_log.committed > self.resignation.committed && !self.has_resigned_lately() && !is_in_trouble

@@ -2,10 +2,10 @@
 //!
 //! The writer thread fsyncs new entries at the end of the log, as long as term and vote are unchanged. Only their
 //! *confirmations*, the successful `MsgAppendResponse`s, wait for that fsync. Until then, raft does not count the
-//! entries as stored on this member, and the committer does not get them.
+//! entries as stored on this member, and the keyspace does not apply them.
 //!
-//! A new term, a vote, a replaced entry or a membership change is different. The node's own thread fsyncs the queued
-//! entries and then the change, before it sends any message that depends on either.
+//! A new term, a vote, a replaced entry or a membership change is different. The thread that runs `RaftNode` then
+//! fsyncs the queued entries first and the change second, before it sends any message that depends on either.
 
 use std::collections::BTreeMap;
 

@@ -147,7 +147,7 @@ pub enum StartStep {
 /// A step that prepares a locked directory for Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogStep {
-    /// Refuse to start if a value file that the database file refers to is missing.
+    /// Refuse to start if a *value file* is missing: an old WAL segment with large values that the database points to.
     CheckValueFiles,
     /// Check whether an earlier start has already applied `--force-new-cluster`.
     CheckForce,

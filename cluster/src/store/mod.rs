@@ -1,7 +1,8 @@
 //! A member's copy of the Raft log: the records on the disk, and `LogIndex`, an in-memory directory of the entries.
 //!
-//! Only `LogIndex::learn` changes that list of entries, after an fsync and while the log is opened. One thread writes
-//! at a time: the writer thread if `RaftNode` has scheduled a write for it (`queue.rs`), or else the caller.
+//! Only `LogIndex::learn` changes that list of entries. It runs for each record that has just been fsynced, and for
+//! each that `RaftStore::open` replays. One thread writes at a time: the writer thread if `RaftNode` has scheduled a
+//! write for it (`queue.rs`), or else the caller.
 
 mod absence;
 mod cut;
@@ -249,9 +250,10 @@ impl RaftStore {
     /// Bootstraps a cluster with the members in `table`. The Raft log begins after `index`, the last WAL position that
     /// the members' data already contains.
     pub fn found(&self, Position(index): Position, table: MemberTable) -> Result<(), Error> {
-        // The generation in this member's frames derives from `starts`, and a frame of an older generation has no
-        // effect. So `starts` must not be below the generation that this directory had as a single node. Each increment
-        // of that generation wrote a frame, so `index` is high enough.
+        // Each frame carries its member's *generation*, a counter that rises with each start. The keyspace ignores a
+        // frame if it has applied a higher generation of that member. A member derives its generation from `starts`, so
+        // `starts` must not be below the generation that this directory reached as a single node. Each increment of
+        // that generation wrote a frame, so `index` is high enough.
         let hard = HardRecord { term: FIRST_TERM, vote: 0, commit: index, starts: index };
         self.write_when_space(vec![RaftRecord::Point(LogPoint { index, term: index.min(1), table }, false)], hard)
     }

@@ -1,8 +1,8 @@
 //! The queue of the log's writer thread: entries that extend the log, trims, and the freeing of files.
 //!
 //! `RaftNode` schedules one WAL write at a time (an `Order`). The writer thread executes it, and touches only the
-//! files. `RaftNode` then applies the result to the in-memory `LogIndex`. So `LogIndex` changes only while `RaftNode`
-//! is locked, never between two reads by raft.
+//! files. `RaftNode` then applies the result to the in-memory `LogIndex`. So the indexed entries change only while
+//! `RaftNode` is locked, never between two reads by raft.
 //!
 //! A scheduled write contains the term and vote from the time when it was scheduled. Every other write first waits for
 //! it to finish, so that those old values cannot overwrite a newer term or vote.

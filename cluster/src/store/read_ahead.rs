@@ -1,7 +1,7 @@
 //! Reads entries that have left the cache from the disk, for a follower that catches up.
 //!
-//! When raft asks for such entries, the store records a pending read (an *order*). An [`OldEntryReader`] executes it
-//! without the lock of the log, so a slow disk delays neither a heartbeat nor a write.
+//! When raft asks for such entries, the store records a pending read (an *order*). An [`OldEntryReader`] executes it.
+//! It locks the WAL only to open a cursor, not while it reads, so a slow read delays neither a heartbeat nor a write.
 //!
 //! The cache has the newest 16 MiB of the log. In addition, about 40 MiB of loaded older entries may wait in
 //! `ReadAhead` until raft sends them. The server's memory budget does not count them.
