@@ -1,8 +1,8 @@
 //! The retention of automatic compaction: which revisions stay readable, by age or by number.
 //!
 //! The schedule only computes the revision to compact at. The caller passes in the time and the current revision, and
-//! compacts. The automatic compaction in `storage` calls `expired`, at the interval that `round` returns. `sample` and
-//! `compacted` follow etcd's slower schedule, for programs that compact by themselves.
+//! compacts. The automatic compaction in `storage` runs at the interval that `round` returns, and calls `expired` for a
+//! retention by age. `sample` and `compacted` follow etcd's slower schedule, for programs that compact by themselves.
 
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ impl CompactionSchedule {
         CompactionSchedule { policy, ages: RevisionAges::default(), next: now.saturating_add(first), done: Revision(0) }
     }
 
-    /// Records the current revision. Returns the newest revision that is older than the retention, or 0.
+    /// Records the current revision. Returns the newest revision that is past the retention; 0 or less if none is.
     ///
     /// `dated` is the newest expired revision according to the wall-clock times that the store has recorded, which
     /// survive a restart. Under `Policy::Age`, the result is the higher of `dated` and the revision that this
@@ -78,7 +78,7 @@ impl CompactionSchedule {
         }
     }
 
-    /// How often the automatic compaction in `storage` calls `expired` and compacts; `None` if never.
+    /// How often the automatic compaction in `storage` compacts the expired revisions; `None` if never.
     pub fn round(&self) -> Option<Duration> {
         self.interval().map(|interval| interval.clamp(ROUND_MIN, BY_NUMBER))
     }

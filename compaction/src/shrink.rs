@@ -33,7 +33,7 @@ pub enum Proposal {
 ///
 /// | proposal | condition |
 /// |---|---|
-/// | `RewriteAtWork` | in six checks in a row, free pages outweigh used ones and take more than 32 MiB |
+/// | `RewriteAtWork` | in six checks in a row, free pages outweigh used ones and take at least 32 MiB |
 /// | `RewriteAtRest` | after six checks with few changes, free pages exceed an eighth of the used ones and 4 MiB |
 /// | `Flush` | after six checks without a change, if a flush would release WAL segments |
 ///

@@ -23,7 +23,7 @@ const READER_GRACE: Duration = Duration::from_secs(3);
 pub enum Remedy {
     /// Flushes the memtable, which makes its estimated size exact, and lets the sweep reach the latest compaction.
     Flush,
-    /// Deletes compacted versions, except those that stay stored for `history` and `undo`, the *kept history*.
+    /// Deletes compacted versions, except the *kept history*, which stays for the commands `history` and `undo`.
     Sweep,
     /// Drops kept history, but not its *reserves*: the minimum amounts of it that even a full store keeps.
     DropKeptHistory,
@@ -46,7 +46,7 @@ pub struct Deficit {
     pub pending: Option<Remedy>,
     /// The size of the kept history and its reserves (the minimum that stays), which tell how much can be dropped.
     pub history: KeptHistoryRule,
-    /// The most that an early compaction may free; 0 if there is no compactor.
+    /// An upper bound for the bytes that an early compaction would free; 0 if automatic compaction is off.
     pub compactable: u64,
 }
 
@@ -97,8 +97,8 @@ pub struct EarlyTarget {
     pub needed: Revision,
     /// The lowest revision that frees `Deficit::slack` in addition.
     pub wanted: Revision,
-    /// The newest revision that is at least a second old. [`SparedRevisions`](crate::SparedRevisions) protects the
-    /// rest.
+    /// The newest revision that is at least a second old. Younger revisions are never compacted early, so that a client
+    /// can list and then watch. [`SparedRevisions`](crate::SparedRevisions) computes this bound.
     pub aged: Revision,
 }
 

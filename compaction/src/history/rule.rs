@@ -24,7 +24,7 @@ const AGE_STEPS: u32 = 16;
 const AGE_STEP_MIN: Duration = Duration::from_secs(1);
 const AGE_STEP_MAX: Duration = Duration::from_secs(300);
 /// Each kind of old versions has a reserve that is not dropped: `1 / RESERVE_SHARE` of the data limit, and at most
-/// `RESERVE_BYTES_MAX`.
+/// `RESERVE_BYTES_MAX` and `1 / REPLACED_SHARE` of kept history's limit.
 const RESERVE_SHARE: u64 = 64;
 const RESERVE_BYTES_MAX: u64 = 32 << 20;
 /// Once the replaced versions are down to `1 / REPLACED_SHARE` of kept history's limit, enforcing that limit drops the

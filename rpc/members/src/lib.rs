@@ -23,9 +23,9 @@
 //! - **States differ.** The members compare *fingerprints*, short summaries of their states at one log index, and
 //!   samples of their keys. A member that differs from a quorum replaces its data with another member's snapshot
 //!   (`running/state_comparison.rs`, `cluster::guards::verdict`).
-//! - **A disk was rolled back.** A candidate waits for the answers of all voters, for up to half an election timeout. A
-//!   member whose log is lost or contradicted never votes again (`node/votes.rs` and `node/divergence.rs` in
-//!   `cluster`).
+//! - **A disk was rolled back.** A candidate waits up to half an election timeout for all answers to its pre-vote, and
+//!   gives up if a voter has a better log. A member never votes again if it has lost its log, or if its committed
+//!   entries contradict the leader's (`node/votes.rs` and `node/divergence.rs` in `cluster`).
 //! - **The leader's disk is slow.** The leader transfers the leadership if a quorum of followers is much faster
 //!   (`node/pace.rs` in `cluster`).
 //! - **The leader's link passes heartbeats, but no writes.** The leader resigns, and abstains from the next election

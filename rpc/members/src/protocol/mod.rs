@@ -1,4 +1,5 @@
-//! The protocol between members, over HTTP/2. Both bodies consist of *packets*: bincode values with a length and a CRC.
+//! The protocol between members, over HTTP/2. The body of each request and response consists of *packets*: bincode
+//! values with a length and a CRC.
 //!
 //! A request has a *greeting*, which identifies the sender and its cluster, and a *question*, which selects the
 //! operation. Add new questions and answers at the end of their enums, because a variant is encoded as its index.
@@ -87,7 +88,7 @@ pub enum PeerQuestion {
     Traffic,
     /// Asks for the receiver's release, revision, size and health, which the web UI shows.
     Condition,
-    /// Asks the leader whether the member with this id, the sender, may stop serving clients for a snapshot transfer.
+    /// Asks the leader whether the member with this id, the sender, may stop serving clients to fetch a snapshot.
     Leave(MemberId),
     /// Asks for the last committed index of each recent Raft term in the receiver's log.
     Terms,
@@ -183,7 +184,7 @@ pub struct KeysHash {
     pub hash: u32,
 }
 
-/// A request of another member.
+/// A request that has arrived at this server's peer URLs. Its sender need not be a member.
 pub struct PeerRequest {
     pub greeting: PeerGreeting,
     pub question: PeerQuestion,

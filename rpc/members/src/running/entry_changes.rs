@@ -19,8 +19,8 @@ use crate::protocol::{ChangedCluster, EntryChange, Login, RejoinAnswer, RejoinQu
 use crate::transport::outsider::{Occupant, Outsider};
 use rpc_auth::Passwords;
 
-/// The most election timeouts for which a voter's replacement waits until the previous successor is promoted. The wait
-/// is limited, because that successor may be lost too.
+/// After replacing a voter, the leader refuses to replace another one until the new learner is promoted, or until this
+/// many election timeouts have passed. The time is limited because that learner may be lost too.
 const SUCCESSOR_ELECTIONS: u32 = 120;
 
 /// The learner that last replaced a voter on this leader, and when. The lock is held during each replacement.

@@ -108,7 +108,8 @@ impl Membership {
             let actions = self.with_health_table(|table| {
                 is_at_rest =
                     last_applied.replace(table.own.applied) == Some(table.own.applied) && table.is_healthy(table.id);
-                // Puts at any member fill this volume. Probe the peers now: `HealthRules` needs their free space.
+                // If this volume is nearly full, probe the peers now. Their clients' puts are replicated here too, and
+                // `HealthRules` needs the peers' free space to tell whether a quorum can do without this volume.
                 if table.own.free_space != FreeSpace::Enough {
                     self.peers.hasten_probes();
                 }

@@ -1,5 +1,5 @@
-//! A member with a corrupt row in its database file leaves service for a snapshot transfer only with the leader's
-//! permission.
+//! A member with a corrupt row in its database file must stop serving clients while it fetches a snapshot to replace
+//! that file. It *leaves* service in this way only with the leader's permission.
 //!
 //! The leader permits one member at a time, while all other voters are healthy and form a quorum. If no snapshot
 //! arrives, the member retries after 10 minutes.

@@ -63,7 +63,8 @@ pub struct Membership {
     pub(crate) has_sticky_alarms: bool,
     pub(crate) stall: watch::Sender<Option<Stall>>,
     pub(crate) readiness: watch::Sender<Readiness>,
-    /// Hashes all keys at the given revision, for a comparison between members; `None` if that fails. Blocks.
+    /// Hashes all keys at the given revision, for a comparison between members; `None` if that fails. It blocks its
+    /// thread while it reads all data, so do not call it from an async task.
     pub(crate) hash: fn(&Keyspace, i64) -> Option<KeysHash>,
 }
 
@@ -178,8 +179,8 @@ impl Membership {
         let name = self.peers.settings.name.clone();
         let directory = self.peers.own.directory;
         let own = Publication { name, client_urls, directory, log_version: LOG_VERSION };
-        // `arrival` gives `None` if the member leaves Raft. The error with which the keyspace then stops is returned,
-        // because it has a better message than the failed catch-up.
+        // `arrival` gives `None` if the member leaves Raft. The keyspace then stops, and this function returns the
+        // keyspace's error, which explains the cause better than the error of the failed catch-up.
         let arrival = async {
             self.keyspace.replica().caught_up().await.ok()?;
             if self.compare_state_at_start().await == Verdict::Outvoted {
@@ -223,7 +224,8 @@ impl Membership {
         }
     }
 
-    /// Resolves when this member has known no leader for two election timeouts. Noticing the loss adds one more.
+    /// Resolves when this member has known no leader for two election timeouts. That is about three timeouts after the
+    /// leader has failed, because a follower takes about one to notice the failure.
     pub async fn leaderless(&self) {
         self.leaderless_for(2 * self.peers.settings.election).await;
     }
