@@ -98,7 +98,7 @@ impl MemberSettings {
         ServerIdentity { token: self.token.clone(), name: self.name.clone() }
     }
 
-    /// Returns these settings with the TLS files loaded. Blocks. The error is a one-line message.
+    /// Returns these settings with the TLS files loaded, using blocking file I/O. The error is a one-line message.
     pub fn with_loaded_tls(&self) -> Result<MemberSettings, String> {
         let rules = self.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
         Ok(MemberSettings { trust: PeerTrust { rules, ..self.trust.clone() }, ..self.clone() })

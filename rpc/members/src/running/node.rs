@@ -163,8 +163,8 @@ impl Node {
         }
     }
 
-    /// Erases the key versions that `forget` or a compaction has dropped from the files of every member. Returns texts
-    /// that name the files that may still have them: one per file on a single node, and one per member in a cluster.
+    /// Erases from every member's files the key versions that `sternpost forget` or a compaction has dropped. Returns
+    /// messages naming the files that may still have them: one per file on a single node, one per member in a cluster.
     pub async fn erase(&self, state: &Arc<ServerState>) -> Vec<String> {
         match self {
             Node::Single(single) => {
@@ -236,8 +236,8 @@ impl Node {
         matches!(self, Node::Member(member) if member.is_quorum_missing())
     }
 
-    /// Returns a warning if this member refuses puts because its own volume is nearly full, which needs no NOSPACE
-    /// alarm. Returns `None` otherwise, and for a single node.
+    /// Returns a warning if this member refuses puts because its own volume is nearly full. No NOSPACE alarm reports
+    /// that, and the other members go on. Returns `None` otherwise, and for a single node.
     pub fn volume_shortage(&self) -> Option<&'static str> {
         matches!(self, Node::Member(member) if member.keyspace.maintenance().is_volume_short()).then_some(VOLUME_SHORT)
     }
@@ -275,10 +275,10 @@ impl Node {
         }
     }
 
-    /// Renews the lease `id` for `caller`, and returns its TTL; 0 if there is no such lease. The future
-    /// `authorized_here` authorizes and renews on this server, with `barrier` and `renew`. If `caller` returns the
-    /// client's identity, a member asks the leader first and runs that future only as a fallback, because `barrier` may
-    /// wait for the disk.
+    /// Renews the lease `id`, and returns its TTL; 0 if there is no such lease. `caller` looks up the client's
+    /// identity. If it finds one, a member asks the leader first, and runs `authorized_here` only as a fallback.
+    /// Otherwise, and on a single node, only `authorized_here` runs. That future calls `barrier`, which may wait for
+    /// the disk, then checks the client's permissions on this server, and calls `renew`.
     pub async fn renew_as(
         &self,
         caller: impl FnOnce() -> Option<Caller>,
@@ -328,8 +328,8 @@ impl Node {
         }
     }
 
-    /// Waits until the leader permits this member to leave service and fetch a snapshot. Never resolves on a single
-    /// node.
+    /// Waits until the leader permits this member to stop serving, so that a snapshot can replace its corrupt data. The
+    /// leader permits one member at a time, to keep the quorum. Never resolves on a single node.
     pub async fn await_leave(&self) {
         match self {
             Node::Single(_) => pending().await,

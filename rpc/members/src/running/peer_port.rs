@@ -60,7 +60,8 @@ struct ListeningNode {
 }
 
 impl PeerPort {
-    /// Binds and serves the peer URLs. Blocks; needs a runtime. The error is a one-line message.
+    /// Binds the peer URLs, and serves them in a background task. Blocks the thread while it binds and loads the TLS
+    /// files. The thread must have entered a Tokio runtime. The error is a one-line message.
     pub(crate) fn open(settings: &MemberSettings, certificates: &edge::LoadedCertificates) -> Result<PeerPort, String> {
         if settings.listen.is_empty() {
             return Err("--listen-peer-urls is empty".to_owned());
@@ -85,8 +86,8 @@ impl PeerPort {
         called.map_or(Ok(()), |why| Err(StartError::Refused(why)))
     }
 
-    /// Ends the wait of a new directory: from now on, peers get answers about `keyspace`. `table` lists this node as
-    /// its only member. Errors: those of reading the marker files.
+    /// From now on, answers peers as the single node that owns `keyspace`. `table` lists this node as its only member.
+    /// Fails if it cannot read the directory's id, or the file with the ids of removed members.
     pub(crate) fn answer_for(&self, keyspace: &Keyspace, dir: &Path, table: MemberTable) -> Result<(), StartError> {
         let removed = MarkerFile(Entry::RemovedMembers).read_ids(dir)?;
         let status = keyspace.status();

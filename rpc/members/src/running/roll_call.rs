@@ -43,8 +43,8 @@ pub struct Attendee {
     pub presence: Presence,
     /// Whether the member has `--backup-to`; `None` for a single node, and if the member has not reported it.
     pub has_backup: Option<bool>,
-    /// The member's certificates, data limit and shared flags; `None` for a single node, or if it has not reported
-    /// them.
+    /// The member's certificates, its data size limit, and the flags in which all members must agree. `None` for a
+    /// single node, or if the member has not reported them.
     pub profile: Option<MemberProfile>,
 }
 
@@ -90,8 +90,8 @@ impl MemberCertificate {
 }
 
 impl Node {
-    /// Returns the condition of every member, sorted by name. A hanging member delays the result by a timeout, but only
-    /// until its health probes have failed too.
+    /// Returns the condition of every member, sorted by name. A member that hangs delays the result by a timeout. Once
+    /// the background health probes of that member fail, it is usually listed as silent without being asked.
     pub async fn roll_call(&self) -> Vec<Attendee> {
         let here = self.keyspace().status().member;
         let leader = self.standing().leader;

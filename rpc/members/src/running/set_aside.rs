@@ -22,7 +22,7 @@ pub struct SetAsideFolder {
 }
 
 impl Node {
-    /// Lists this server's folders with the files of earlier stores. Blocks.
+    /// Lists this server's folders with the files of earlier stores. Blocks the thread while it reads the disk.
     pub fn set_aside_folders(&self) -> io::Result<Vec<SetAsideFolder>> {
         match self {
             Node::Single(single) => single.dir.as_deref().map_or(Ok(Vec::new()), list),

@@ -14,7 +14,7 @@ use crate::start::remains::{expire_remains, report_diverged};
 use crate::transport::listener::PeerListener;
 use crate::transport::peers::return_questions::Answerer;
 
-/// Starts the tasks. They run until their work is done or the runtime ends. Blocks.
+/// Spawns the tasks, and returns without waiting for them. They run until their work is done or the runtime ends.
 pub(crate) fn start(member: &Arc<Membership>, fs: &Arc<dyn FileSystem>, sockets: Vec<Listener>) {
     let own = || Arc::clone(member);
     let settings = &member.peers.settings;

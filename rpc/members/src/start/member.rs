@@ -39,7 +39,8 @@ pub(super) struct LockedMember {
     was_outvoted: bool,
 }
 
-/// Locks the directory, opens Raft's log, and loads the peer certificates into `settings`. Blocks; needs a runtime.
+/// Locks the directory, opens Raft's log, and loads the peer certificates into `settings`. Blocks the thread, which
+/// must have entered a Tokio runtime.
 pub(crate) fn lock(
     opening: &Opening,
     settings: &mut MemberSettings,
@@ -194,7 +195,7 @@ fn bind(settings: &MemberSettings) -> Result<Vec<edge::Listener>, StartError> {
     Handle::current().block_on(edge::bind(&settings.listen)).map_err(StartError::Refused)
 }
 
-/// Turns the last member of a cluster, or with `--force-new-cluster` any member, into a single node. Blocks.
+/// Turns a cluster's last member, or with `--force-new-cluster` any member, into a single node. Does blocking I/O.
 pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>) -> Result<(), StartError> {
     let directory = MemberDirectory::lock(&opening.dir, opening.options.clone(), &opening.environment)?;
     report_upgrades(directory.upgrades());

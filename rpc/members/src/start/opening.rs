@@ -32,7 +32,7 @@ pub struct Opening {
     pub tokens: TokenSettings,
     pub state: Arc<ServerState>,
     pub progress: StartProgress,
-    /// Computes the `HashKV` hash of a keyspace at a revision, when another member asks for it. Blocks.
+    /// Computes the `HashKV` hash of a keyspace at a revision, when another member asks for it. Blocks the thread.
     pub hash: fn(&Keyspace, i64) -> Option<KeysHash>,
     /// The peer URLs and auth tokens that the new member takes over when a running single node becomes a member within
     /// this process. `None` for any other start.

@@ -29,7 +29,8 @@ const MARKER: MarkerFile = MarkerFile(Entry::PeersChecked);
 const SETTLED: &str = "A start need not check this member's certificate.\n";
 
 /// Refuses the start if the other members would reject this member's certificate as being for another host. The file
-/// `peers-checked` (see the table above) and `--force-new-cluster` can skip the check. Blocks; needs a runtime.
+/// `peers-checked` (see the table above) and `--force-new-cluster` can skip the check. Blocks the thread, which must
+/// have entered a Tokio runtime.
 pub(super) fn check_once(settings: &MemberSettings, records: &OpenRecords, dir: &Path) -> Result<(), StartError> {
     let marker = MARKER.read(dir)?;
     if marker.as_deref().is_some_and(|text| !text.is_empty()) || settings.force_new_cluster {
@@ -57,8 +58,8 @@ pub(super) fn check_once(settings: &MemberSettings, records: &OpenRecords, dir: 
     Ok(())
 }
 
-/// Writes the file `peers-checked`, so that later starts skip the certificate check and its DNS lookups. Blocks. A
-/// failure is only logged.
+/// Writes the file `peers-checked` with blocking I/O, so that later starts skip the certificate check and its DNS
+/// lookups. A failure is only logged.
 pub(super) fn mark_checked(dir: &Path) {
     if matches!(MARKER.read(dir), Ok(Some(text)) if !text.is_empty()) {
         return;
@@ -75,8 +76,8 @@ pub(super) fn write_marker(fs: &dyn FileSystem, dir: &Path) -> Result<(), Error>
     write_atomic(fs, &path, SETTLED.as_bytes()).map_err(|error| Error::io(format!("write {}", path.display()), &error))
 }
 
-/// True if `host` resolves to an address of this machine. False for the public address of a NAT. Blocks. It only binds
-/// a UDP socket, and sends nothing to `host`.
+/// True if `host` resolves to an address of this machine. False for the public address of a NAT. The DNS lookup blocks
+/// the thread. The test only binds a UDP socket, and sends nothing to `host`.
 fn is_this_machine(host: &str) -> bool {
     UdpSocket::bind((host, 0)).is_ok()
 }

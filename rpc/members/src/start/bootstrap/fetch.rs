@@ -172,8 +172,9 @@ impl Bootstrap<'_> {
         Ok(received)
     }
 
-    /// Returns an error message if the snapshot of `source` would not fit on this volume, even after orphaned value
-    /// files are deleted. Checking first avoids a transfer that fails at its end.
+    /// Returns an error message if the snapshot of `source` would not fit on this volume, to avoid a transfer that
+    /// fails at its end. If space is short and the database file is missing, first deletes the value files (old log
+    /// segments with large values), which only that file referred to.
     fn lack_of_space(&self, source: &PeerAddress) -> Result<Option<String>, StartError> {
         let reply = self.inquiry().ask(source, &PeerQuestion::StateBytes, self.settings.election)?;
         // If `source` does not tell the size, skip the check. If it is down, the next request of `fetch_from` fails.

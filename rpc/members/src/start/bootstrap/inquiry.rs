@@ -18,7 +18,8 @@ use crate::start_error::StartError;
 use crate::transport::dial;
 use crate::transport::dial_error::DialError;
 
-/// Sends requests to other members under this member's ids. Its methods block, and need a runtime.
+/// Sends requests to other members under this member's ids. Each request blocks the thread, which must have entered a
+/// Tokio runtime.
 pub(crate) struct Inquiry<'a> {
     pub(crate) settings: &'a MemberSettings,
     pub(crate) own: &'a PeerGreeting,

@@ -69,7 +69,8 @@ impl OpenRecords {
         Ok(OpenRecords { directory, store: RaftStore::open(log).map_err(error_of_log)?, own, corrupt_file })
     }
 
-    /// Fails if a value file is missing. This runs before the start has changed anything.
+    /// Fails if a value file is missing: an old log segment with large values that the database file points to. This
+    /// runs before the start has changed anything.
     fn check_value_files(&self) -> Result<(), StartError> {
         let has_others = self.store.table().members.len() > 1;
         self.directory
@@ -97,7 +98,8 @@ fn error_of_log(error: Error) -> StartError {
     }
 }
 
-/// Runs the steps that prepare a member's locked directory for Raft. Its methods block, and need a runtime.
+/// Runs the steps that prepare a member's locked directory for Raft. The steps block the thread, which must have
+/// entered a Tokio runtime.
 pub struct Bootstrap<'a> {
     pub records: &'a mut OpenRecords,
     pub dir: &'a Path,

@@ -9,11 +9,11 @@
 //!   directory. The cluster consists of those directories' ids, and a directory joins only one cluster. So two clusters
 //!   never both have a quorum.
 //! - The leader swaps a lost member for a learner in one change of the table, which needs a quorum of the old voters.
-//! - A member entry goes only to a server with the cluster's token and the member's name.
+//! - A server gets a member entry only if it has the cluster's token, and the name of the member at its peer URLs.
 //! - Old files are moved aside only when the table lists the new member that replaces theirs.
 //!
-//! The leader replaces one voter at a time; the next waits up to 2 minutes. Repeated replacements back off, up to
-//! 5 minutes.
+//! The leader replaces one voter at a time: the next replacement waits until the previous learner is promoted, for 120
+//! election timeouts at most. A server that is replaced repeatedly pauses longer each time, up to 5 minutes.
 
 mod choice;
 mod resize;

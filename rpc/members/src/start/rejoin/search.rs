@@ -1,4 +1,4 @@
-//! `--rejoin` for an empty or unusable directory: asks the other servers until this one has a place in a cluster.
+//! `--rejoin` for an empty or unusable directory: asks the other servers until this one has a member id in a cluster.
 
 use std::time::{Duration, Instant};
 
@@ -31,7 +31,8 @@ const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(300);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Replaces the member of an unusable directory. Obtains a member entry (cluster id, member id and table of members)
-/// for a new member at the same peer URLs, and only then moves the old files aside. Blocks; needs a runtime.
+/// for a new member at the same peer URLs, and only then moves the old files aside. Blocks the thread, which must have
+/// entered a Tokio runtime.
 pub(crate) fn replace(
     opening: &Opening,
     settings: &MemberSettings,
@@ -62,7 +63,7 @@ pub(crate) fn replace(
 }
 
 /// Obtains a member entry (cluster id, member id and table of members) for an empty directory, by joining a cluster or
-/// bootstrapping one. Blocks; needs a runtime.
+/// bootstrapping one. Blocks the thread, which must have entered a Tokio runtime.
 pub(crate) fn find_member_entry(opening: &Opening, settings: &MemberSettings) -> Result<MemberEntry, StartError> {
     let Opening { dir, environment, .. } = opening;
     check_own_entry(settings)?;
