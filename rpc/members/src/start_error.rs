@@ -12,8 +12,8 @@ use storage::dir::StartBan;
 pub enum StartError {
     /// The flags, the directory or another member forbid the start.
     Refused(String),
-    /// No cluster accepts this server. Also used if the server would begin an empty store although there are signs of a
-    /// former one. After this error, the start removes the files that it has created.
+    /// No cluster accepts this server. Also used if a member would bootstrap despite signs of a former store, or if
+    /// `--adopt-etcd-data` finds no data. After this error, the start removes the files that it has created.
     CannotJoin(String),
     /// An earlier start has left a marker file that forbids this one.
     Banned(StartBan),

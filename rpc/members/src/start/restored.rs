@@ -49,8 +49,8 @@ impl MemberEntry {
         self.take_recovered(dir, None, options, environment)
     }
 
-    /// Like `take`. `recovered` is the revision and time of the restored data. If it is set, the cluster raises its
-    /// revision above that one before it serves.
+    /// Like `take`. If `recovered`, the revision and time of the restored data, is given, the cluster jumps to a higher
+    /// revision before it serves, so that it does not reuse the revision numbers that the restore has lost.
     pub fn take_recovered(
         &self,
         dir: &Path,

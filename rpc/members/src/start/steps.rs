@@ -67,7 +67,7 @@ pub trait EtcdSource {
     /// True if `--wal-dir` contains a file of etcd's WAL.
     fn has_separate_wal(&self, fs: &dyn FileSystem) -> bool;
 
-    /// Migrates etcd's data in place. Needs a runtime.
+    /// Migrates etcd's data in place. Call it within a Tokio runtime's context, but not from an async task.
     fn adopt(&self, opening: &Opening, flags: &NodeFlags) -> Result<(), StartError>;
 
     /// Builds the error for an etcd directory that has a WAL but no database file.
@@ -122,7 +122,8 @@ impl<'a> Start<'a> {
     }
 
     /// Runs the steps of the start, and returns the single node or member that they have started. `row` is what
-    /// `MemberList` shows if it is a single node. Blocks; needs a runtime.
+    /// `MemberList` shows for a single node. It blocks the thread, so call it within a Tokio runtime's context, but not
+    /// from an async task.
     pub fn run(self, row: MemberRow) -> Result<Node, StartError> {
         let fs = Arc::clone(&self.opening.environment.fs);
         let dir = self.data_dir.clone();

@@ -1,7 +1,8 @@
 //! The time of day as most members have it. Kept history (old versions of keys that outlive compaction) is dated and
 //! expired by this time, so that one wrong clock does not affect it.
 //!
-//! The store's time is set back only after most members' clocks have been behind it for 4 seconds.
+//! The *store's time* is the highest timestamp among its applied log entries. It is set back only after most members'
+//! clocks have been behind it for 4 seconds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ pub(crate) struct ClusterClock {
 #[derive(Clone, Copy, Debug)]
 struct ClockReading {
     wall_ms: u64,
-    /// The local monotonic time at which the reading arrived. The network delay makes a reading late, never early.
+    /// The local monotonic time at which the reading arrived. The network delay makes the clock seem slow, never fast.
     at: Duration,
     /// True if the reading arrived with a short network delay; false if the delay is long or unknown.
     is_prompt: bool,

@@ -86,8 +86,8 @@ fn socket_path(url: &str) -> Option<&str> {
 }
 
 /// A channel that connects when needed, and reconnects after a failure. It drops a silent connection after three
-/// election timeouts (61 for `Lane::Entries`), because after a network partition TCP alone would take minutes to
-/// resume. Errors are one line.
+/// election timeouts of at least a second each (61 for `Lane::Entries`), because after a network partition TCP alone
+/// would take minutes to resume. The error is a one-line message.
 pub fn channel(url: &str, trust: &PeerTrust, election: Duration, lane: Lane) -> Result<Channel, String> {
     let address = PeerAddress::new(url, trust, election)?;
     let endpoint = Endpoint::from(address.request_uri())
@@ -140,8 +140,8 @@ pub(super) async fn call(
     answers(response.map(Body::new))
 }
 
-/// Builds the HTTP request for `question`. Its body is the first packet: `greeting` with the current time, and
-/// `question`.
+/// Builds the HTTP request for `question`. Its body is one packet (a message with a length and a checksum), which holds
+/// `greeting`, stamped with the current time, and `question`.
 pub(super) fn request(greeting: PeerGreeting, question: &PeerQuestion, login: Option<&Login>) -> Request<Vec<u8>> {
     let request = headers::write(Request::post(PATH).header(CONTENT_TYPE, MEDIA_TYPE), &greeting, login);
     let first = cluster::packet(&(PeerGreeting { wall_ms: SystemClock::new().wall_ms(), ..greeting }, question));

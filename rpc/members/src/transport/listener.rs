@@ -21,7 +21,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Answers the requests at the peer URLs. Each phase of a server, such as waiting to join or running as a member, has
 /// its own handler.
 pub trait PeerHandler: Send + Sync + 'static {
-    /// Answers `request`, and returns the response body, which consists of packets.
+    /// Answers `request`. The returned response body is a sequence of messages, each encoded by `cluster::packet`.
     fn handle(self: Arc<Self>, request: PeerRequest) -> impl Future<Output = Body> + Send;
 
     /// Notifies the handler that a running etcd has called. The listener then answers that call with 404. May block.
@@ -35,7 +35,7 @@ pub struct PeerListener {
 }
 
 impl PeerListener {
-    /// Starts serving `sockets` with `handler`. Needs a runtime.
+    /// Spawns a task that serves `sockets` with `handler`. Panics outside a Tokio runtime.
     pub fn serve(sockets: Vec<Listener>, settings: &MemberSettings, handler: Arc<impl PeerHandler>) -> Self {
         let called = Arc::clone(&handler);
         let hear_etcd = move |headers: HeaderMap| async move {

@@ -14,8 +14,8 @@ use crate::protocol::{
 };
 use crate::settings::{MemberSettings, PeerTrust};
 
-/// The time limits of a query and of a membership change, in election timeouts. A change takes longer, because the
-/// leader first calls the server that is to replace a member, and the voters that the change needs.
+/// The time limits of a query and of a membership change, in election timeouts. A change takes longer: the leader may
+/// first call the server that is to replace a member, and check that enough voters answer to keep a quorum.
 const QUESTION_ELECTIONS: u32 = 3;
 const CHANGE_ELECTIONS: u32 = 10;
 
@@ -66,7 +66,7 @@ impl ClusterReport {
         clusters
     }
 
-    /// The member with these peer URLs. Names are not resolved: the address of one pod may pass to another.
+    /// The member with exactly these peer URLs. Host names are not resolved, because a pod's IP may pass to another.
     pub(crate) fn member_at(&self, peer_urls: &[String]) -> Option<MemberId> {
         self.table.members.iter().find(|(_, row)| row.peer_urls == peer_urls).map(|(id, _)| *id)
     }

@@ -327,8 +327,8 @@ impl ApiClient {
         self.call("/sternpost.v1.History/Resolve", request).await
     }
 
-    /// Fails if `revision` lies in a hole: a range of revisions that a replica has missed. 0 means the newest revision,
-    /// and always passes.
+    /// Fails if `revision` lies in a hole: a range of revisions that a replica has missed. A hole's last revision
+    /// passes, because the replica has its exact state. 0 means the newest revision, and always passes.
     pub async fn check_outside_holes(&self, revision: i64) -> Result<(), Status> {
         if revision <= 0 {
             return Ok(());
@@ -393,7 +393,7 @@ impl ApiClient {
         self.versions(pb::VersionsRequest { deletions_only: true, ..changes_request(keys, from, upto) }).await
     }
 
-    /// Returns the oldest retained revision. The request names `key`, so the caller needs the permission to read it.
+    /// Returns the whole store's oldest retained revision. The user needs the permission to read `key`.
     pub(crate) async fn floor_of(&self, key: &Bytes) -> Result<i64, Status> {
         let request = pb::ResolveRequest { keys: Some(one_key(key.clone())), ..Default::default() };
         Ok(self.resolve(request).await?.floor.unwrap_or_default().revision)

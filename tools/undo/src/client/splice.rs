@@ -44,8 +44,8 @@ pub struct Splice {
     /// `None` if both share one numbering.
     foreign: Option<i64>,
     live: ApiClient,
-    /// The server's current revision, as `resolve` last reported it. Reads at this revision always go to the server,
-    /// even if the server was restored to an earlier state, so that the backup has the same revision number.
+    /// The server's current revision, as `resolve` last reported it. Reads at this revision always go to the server.
+    /// That matters if the server was restored to an earlier state, because the backup then has this revision too.
     now: AtomicI64,
     /// The Unix time from which a relative time such as `10m` counts back. The download of the backup used the same
     /// one.
@@ -69,8 +69,8 @@ impl Splice {
     }
 
     /// Checks that the history of the server `live` continues that of the backup `past`, which ends at the revision
-    /// `end`. Returns false if a key on the server was created or last written by `end`, but the backup disagrees about
-    /// that write. Only those of `keys` that pass `is_in_past` are compared.
+    /// `end`. Returns false if a key on the server was created or last written at or before `end`, but the backup
+    /// disagrees about that write. Only `keys` are compared; `is_in_past` tells which of them were loaded into `past`.
     pub async fn continues(
         past: &ApiClient,
         end: i64,

@@ -7,7 +7,7 @@ use super::batch_entry::{BatchEntry, WriteKind, folder, hash};
 use super::helm_records::{HelmStage, release_of};
 use crate::{KeySelection, KubeRegistry, RevisionSet, pb};
 
-/// The longest pause between two changes that share a batch only because their author and place are equal. Recorded
+/// The longest pause between two changes that are batched only for their equal author and namespace or folder. Recorded
 /// times are up to a second early, so a real pause of 1 s never splits such a batch, and one of 3 s always does.
 pub(crate) const PAUSE_MS: u64 = 2000;
 /// This many similar writes, or more, count as the routine work of a program.
@@ -36,8 +36,8 @@ pub struct ChangeBatch {
     pub(super) helm: Option<HelmStage>,
     pub(super) keys: FxHashSet<u64>,
     pub(super) writes: usize,
-    /// The revisions of the batch, in two forms. `exact` has no others. `bridged` joins ranges across revisions in
-    /// which `history` lists no change, which makes the printed undo command shorter.
+    /// The revisions of the batch, in two forms. `exact` has only the batch's own revisions. `bridged` also spans those
+    /// between them in which `history` lists no change, which makes the printed undo command shorter.
     bridged: RevisionSet,
     exact: RevisionSet,
 }

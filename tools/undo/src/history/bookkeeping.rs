@@ -1,4 +1,4 @@
-//! Tells an edit of a Kubernetes object from its status and from the bookkeeping of controllers.
+//! Distinguishes deliberate edits of a Kubernetes object from status updates and the bookkeeping of controllers.
 //!
 //! A bad edit is rarely an object's last write. After `kubectl set image`, a controller numbers the rollout in an
 //! annotation and writes the status several times, and an autoscaler may change the replicas. None of these is the
@@ -96,7 +96,7 @@ pub(crate) fn is_bookkeeping(field: &FieldChange) -> bool {
 }
 
 /// True if `changes` are a deliberate edit. False if only controllers wrote them, or if they only touch bookkeeping
-/// fields, add an owner, or add or remove a controller's finalizer.
+/// fields, add an owner or a program's finalizer, or add or remove one of `FINALIZERS`.
 pub(crate) fn is_edit(changes: &ValueChanges) -> bool {
     let is_edited = |field| !is_bookkeeping(field) && !is_adoption(field, &changes.authors) && !is_release(field);
     changes.fields.iter().any(is_edited) && !are_controllers(&changes.authors)

@@ -45,7 +45,7 @@ pub struct ChangeList<'a> {
     links: FxHashMap<u64, usize>,
     /// The changes of the newest revision, by cluster. More of them may follow.
     newest: Vec<ChangeBatch>,
-    /// The last two revisions that changed the selection.
+    /// `revision` is the last revision that changed a key that the user has selected; `previous` is the one before.
     previous: i64,
     revision: i64,
     /// Both map the hash of a folder to the last revision before `newest_revision` that changed a key there. `last_in`

@@ -16,7 +16,7 @@ use crate::client::if_permitted;
 use crate::{ApiClient, KeySelection, KubeRegistry, one_key, pb};
 
 const SYSTEM_NAMESPACE: &str = "/namespaces/kube-system";
-/// The most path segments that `registry_above` tries as a cluster's prefix.
+/// The most parent folders of a key that `registry_above` tries as a cluster's prefix, outermost first.
 const DEPTH_MAX: usize = 8;
 /// The limits of the search in a store without namespaces: the keys to scan, and the folders in which to read a value.
 const NAMES_MAX: usize = 10_000;
@@ -34,8 +34,8 @@ fn named(clusters: &[KubeRegistry]) -> String {
     prefixes.join(", ") + if clusters.len() > NAMED_MAX { ", ..." } else { "" }
 }
 
-/// Derives the cluster's prefix from an object's `key` and `value`. `None` if the value is not a readable object, or is
-/// a manifest or a copy that somebody keeps among plain keys.
+/// Derives the cluster's prefix from an object's `key` and `value`. `None` if the value cannot be decoded as an object,
+/// or seems to be a manifest or a copy: it has no UID, or its key does not fit its kind.
 fn cluster_told_by(key: &[u8], value: &[u8]) -> Option<KubeRegistry> {
     let StoredValue::Object(object) = StoredValue::of(value) else { return None };
     // Every object below `/registry/` belongs to the standard cluster. kcp adds path segments there, which `of_object`
@@ -81,8 +81,8 @@ impl KeySelection {
         self.clusters_within().len() > 1
     }
 
-    /// Returns this selection with the registry of the cluster that has `keys`. Fails if they lie in several clusters,
-    /// because an undo plan follows the rules of one cluster.
+    /// Returns this selection with `registry` set to the `--etcd-prefix` of the cluster that has `keys`. Fails if they
+    /// lie in several clusters, because an undo plan follows the rules of one cluster.
     pub fn for_keys<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) -> Result<KeySelection, SeveralClusters> {
         let mut clusters = Vec::new();
         for cluster in keys.filter_map(|key| self.cluster_of(key)) {

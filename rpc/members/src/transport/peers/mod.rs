@@ -52,7 +52,7 @@ pub(crate) struct KnownPeer {
     pub(crate) greeting: Option<PeerGreeting>,
     /// The last logged failure of a Raft stream to the member. It is kept so that the same failure is not logged again.
     pub(crate) failure: Option<DialError>,
-    /// Selects which of the member's URLs to call. It rises with each failed call.
+    /// Selects which of the member's URLs to call. It rises when a probe or a Raft stream fails at the current URL.
     url_turn: usize,
     /// Why the last probe failed, if it did.
     probe_failure: Option<String>,
@@ -62,7 +62,7 @@ pub(crate) struct KnownPeer {
     probed: Option<Instant>,
     /// The answer to the last probe.
     answer: Probed,
-    /// True if the member's clock differed from this machine's at the last probe with a short round trip.
+    /// True if the member's clock was too far from this machine's (`is_apart`) at the last quickly answered probe.
     has_other_time: bool,
     /// Notified to probe the member at once, without waiting for the next interval.
     wake: Arc<Notify>,

@@ -31,8 +31,8 @@ impl Peers {
 
     /// Returns true if a call has reached this process at its member's peer URLs. `other` is a member that cannot call
     /// this one, so this process calls those URLs itself if necessary. If that call does not arrive, the process stops,
-    /// provided that its flags name other peer URLs and `other` has a leader. Otherwise it keeps running, because DNS
-    /// may not point to it yet.
+    /// provided that the peer URLs in its flags differ from those in the table of members, and `other` has a leader.
+    /// Otherwise it keeps running, because DNS may not point to it yet.
     pub(super) async fn confirm_own_address(&self, other: MemberId) -> bool {
         if self.was_reached() {
             return true;
