@@ -3,13 +3,14 @@
 //! An undo is built from ordinary reads and transactions, as any client could build it. [`ApiClient`] makes the calls,
 //! over a connection or within the process, so the caller's permissions apply.
 //!
-//! Each folder uses only those before it:
+//! Each module uses only those before it:
 //!
 //! 1. `client` calls a server, or a server joined with a backup.
 //! 2. `history` selects keys, tells the changes of people from those of controllers, and groups them into batches.
 //! 3. `undo` plans, writes and checks an undo.
 //!
-//! An object is *opaque* if it cannot be read, for example because it is encrypted.
+//! An object is *opaque* if it cannot be read, for example because it is encrypted. A *registry* is a cluster's key
+//! prefix, such as `/registry/`. An object's *folder* is the part of its key that names the resource, such as `pods`.
 //!
 //! The crate is internal to Sternpost, and has no stable API.
 

@@ -34,8 +34,8 @@ pub struct Deletions {
     pub missed: MissedKeys,
 }
 
-/// The namespaces and the common prefix of the deleted keys that a user may want to restore. Objects with an owner are
-/// left out, because an undo restores them with that owner.
+/// The namespaces and the common prefix of the deleted keys that a user may want to restore. An object with an owner is
+/// left out unless the user names it, because an undo restores it with that owner.
 #[derive(Debug, Default)]
 pub struct MissedKeys {
     /// At most two of the keys' namespaces, which is enough to tell one from several. `None` stands for keys without
@@ -92,7 +92,8 @@ pub struct DeletedGroup {
     pub finished: u64,
     /// The number of deleted keys whose last value is corrupt or no longer kept, apart from those in `not_kept`.
     pub lost: u64,
-    /// The names of the deleted keys whose last value a compaction has dropped, up to `NOT_KEPT_NAMES_MAX`.
+    /// The names of the deleted keys whose last value the history omits on purpose, as it does for a Secret in
+    /// plaintext. It has at most `NOT_KEPT_NAMES_MAX` names.
     pub not_kept: Vec<String>,
     /// The distinct names of the deleted keys, up to `NAMES_MAX`.
     pub names: Vec<String>,
@@ -163,8 +164,9 @@ impl Deletions {
     }
 }
 
-/// Calls `visit` for each object of one cluster that is terminating at the revision `now`, and was not at `since`. Both
-/// `before` and `after` of the change are the terminating object.
+/// Calls `visit` for each object of one cluster that is terminating at the revision `now`, and was not at `since`.
+/// Pods, Endpoints, EndpointSlices, events and leases are skipped, unless the user has named their key. Both `before`
+/// and `after` of the change are the terminating object.
 async fn each_terminating(
     client: &ApiClient,
     selection: &KeySelection,

@@ -27,8 +27,8 @@ pub(crate) enum Upkeep {
     Controlled(String),
 }
 
-/// The folder and name of each object that Kubernetes creates in a namespace as soon as it is active. An undo restores
-/// them in the namespace's transaction. A later one would find them recreated, and fail its compares.
+/// The resource and name of each object that Kubernetes creates in a namespace as soon as it is active. An undo
+/// restores them in the same transaction as the namespace. A later transaction would find them recreated, and fail.
 pub(crate) const MADE_AT_ONCE: [(&str, &str); 2] = [("configmaps", "kube-root-ca.crt"), ("serviceaccounts", "default")];
 /// The fields that people add to a ServiceAccount. They are the only sign of an edit: a ServiceAccount that Kubernetes
 /// has created has no `managedFields`, even after an edit.
@@ -42,7 +42,7 @@ const AUTOMANAGED: [&str; 2] = [
     "/metadata/labels/kube-aggregator.kubernetes.io~1automanaged",
     "/metadata/annotations/apf.kubernetes.io~1autoupdate-spec",
 ];
-/// The registry folders of the types that a controller recreates without loss.
+/// The resources whose objects a controller recreates without loss, spelt as in their keys (`ObjectKey::folder`).
 const MADE_AGAIN: [&str; 3] = ["pods", "endpointslices", "services/endpoints"];
 
 pub(crate) fn is_made_again(folder: &str) -> bool {
@@ -91,7 +91,7 @@ pub(crate) struct ObjectFacts {
     pub(crate) has_work_left: bool,
     /// True for a Job or a Pod that has succeeded or failed.
     pub(crate) is_finished: bool,
-    /// True if all of the object's field managers, apart from the undo, are controllers of Kubernetes.
+    /// True if the object has field managers other than `sternpost undo`, and all of those are Kubernetes' controllers.
     pub(crate) is_generated: bool,
     /// True if kubectl or Helm is among the object's field managers.
     pub(crate) is_manual: bool,

@@ -9,7 +9,8 @@ use tonic::Status;
 use crate::client::{ChangeReader, detached};
 use crate::{ApiClient, BatchEntry, KeySelection, one_key, pb};
 
-/// The most revisions, and also the most changes, that are read before and after each run of the namespace's changes.
+/// The most revisions, and also the most changes, that are read before and after each group of the namespace's changes.
+/// A change joins the group of the previous one if it is at most twice this many revisions later.
 const MARGIN: u16 = 1000;
 
 pub struct NearbyChanges<'a> {

@@ -12,7 +12,7 @@ use super::batches::PAUSE_MS;
 
 /// The fewest revisions that count as a series.
 const REVISIONS_MIN: usize = 10;
-/// A write that is repeated this often on one key is a heartbeat. Heartbeats share no series with other writes.
+/// This many writes of one kind to one key are heartbeats, whatever the values. They share no series with other writes.
 const HEARTBEATS_MIN: usize = 3;
 const PATTERN_BYTES_MAX: usize = 64;
 
@@ -30,8 +30,9 @@ pub(super) fn patterns(key: &[u8], value: &[u8]) -> WritePatterns {
     [letters(key), letters(value), hash(value)]
 }
 
-/// Clears the `author` of each entry that seems to belong to no script's series, so that it is not batched with other
-/// revisions. Only entries that have `patterns` and no lease are examined. `entries` must be in revision order.
+/// An entry's `author` is a hash that stands in for the unknown author: entries with equal hashes may share a batch.
+/// This sets it to `None` in each entry that seems to belong to no script's series. Only entries that have `patterns`
+/// and no lease are examined. `entries` must be in revision order.
 pub(super) fn find_authors(entries: &mut [BatchEntry]) {
     let unknown = Vec::from_iter(entries.iter_mut().filter(|entry| entry.patterns.is_some() && !entry.is_leased));
     let mut writes = FxHashMap::<_, usize>::default();

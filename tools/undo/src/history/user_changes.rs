@@ -1,7 +1,7 @@
 //! Tells the changes of people and their tools from the writes of controllers.
 //!
 //! `history`, the web UI and the undo of revisions all use `is_by_user`, so an undo reverses exactly the listed
-//! changes. Its result depends only on the state of the store at the change's revision.
+//! changes. `is_by_user` reads the store only at the change's revision, so later writes do not affect its result.
 //!
 //! A write to the `scale` subresource may name no field manager, or an unknown program. It counts as an autoscaler's if
 //! a HorizontalPodAutoscaler targeted the object and allowed the new number of replicas. If the write names a program,

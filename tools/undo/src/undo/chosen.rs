@@ -16,7 +16,8 @@ pub struct ChosenChanges {
     pub(super) keys: BTreeMap<Bytes, ChosenKey>,
     /// The deletions of Kubernetes objects among the changes. `dependents.rs` adds the changes that belong to them.
     pub(super) deletions: Vec<KeyDeletion>,
-    /// The revision of `--since`. A deletion whose start cannot be read is assumed to have begun after it.
+    /// The revision of `--since`. The deletion of an unreadable object is assumed to have begun after it, unless the
+    /// object is a namespace, a CRD or a Helm release record.
     pub(super) since: i64,
     /// The keys whose deletions were found but are not undone, such as Kubernetes' own cleanup, each with the reason.
     pub(super) left_out: BTreeMap<Bytes, LeftOutReason>,

@@ -65,7 +65,7 @@ pub(super) struct KeyDeletion {
     pub(super) release_namespace: Option<Box<str>>,
 }
 
-/// The writes that an opaque object got before its deletion, newest first.
+/// The last writes of an opaque object that may be part of its deletion, newest first.
 pub(super) struct LastWrites {
     pub(super) moments: Vec<pb::Moment>,
     /// True if the writes closely precede a deletion, so they probably belong to it. Otherwise they belong to the
@@ -145,6 +145,7 @@ impl KeyDeletion {
     }
 
     /// Returns the deletions that began after the revision `since`, and whose objects are still terminating at `now`.
+    /// Pods, Endpoints, EndpointSlices, events and leases are skipped, unless the user has named their key.
     pub(super) async fn running(
         client: &ApiClient,
         selection: &KeySelection,
@@ -301,8 +302,8 @@ impl KeyDeletion {
         deletions.push(self.moment);
 
         let likely = writes_of_deletion(&versions, &deletions, has_status(self.folder(selection)));
-        // Writes that follow the creation without a pause are a controller's, so they do not count as a possible start
-        // of the deletion.
+        // `possible` counts the newest writes, back to the last pause longer than `PAUSE_MS`. It is 0 without such a
+        // pause, because writes that directly follow the creation are a controller's, and do not begin a deletion.
         let mut writes = versions.iter().zip(versions.iter().skip(1));
         let possible =
             writes.position(|(write, replaced)| write.pause_after(replaced) > PAUSE_MS).map_or(0, |nth| nth + 1);
@@ -332,8 +333,8 @@ impl KeyDeletion {
         ))
     }
 
-    /// True for a namespace, a CRD and a Helm release record. Their deletion always writes a `deletionTimestamp` or a
-    /// label (the mark) before it removes the key.
+    /// True for a namespace, a CRD and a Helm release record, whose deletion writes a `deletionTimestamp` or a label
+    /// (the mark) before it removes the key. Helm labels only its newest record, so the caller must skip older ones.
     pub(super) fn always_has_mark(&self, selection: &KeySelection) -> bool {
         selection.is_container(&self.key) || release_of(&self.key).is_some()
     }

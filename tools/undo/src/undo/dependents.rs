@@ -107,10 +107,10 @@ struct DependentSearch<'a> {
     /// The oldest retained revision. No change up to this revision can be reversed.
     floor: i64,
     /// `later` has the deletions that may be effects of the chosen ones: those since the first chosen one began.
-    /// `by_cause` maps each namespace, definition or owner to the indices in `later` of its possible dependents.
+    /// `by_cause` maps each namespace, CRD or owner to the indices in `later` of its possible dependents.
     later: Vec<KeyDeletion>,
     by_cause: HashMap<DeletionCause, Vec<usize>>,
-    /// For the key of each deleted namespace and definition: the first and the last revision of its deletion.
+    /// For the key of each deleted namespace and CRD: the first and the last revision of its deletion.
     teardowns: HashMap<Bytes, (i64, i64)>,
     /// Maps a namespace (`None` is cluster-wide) to the period in which possible owners were deleted there. The period
     /// runs from the revision at which the first deletion began to the Unix time, in milliseconds, of the last one.
@@ -119,8 +119,8 @@ struct DependentSearch<'a> {
 
 #[derive(PartialEq, Eq, Hash)]
 enum DeletionCause {
-    /// The key of a namespace, of a definition, of the Service that an Endpoints object belongs to, or of the workload
-    /// that an opaque ReplicaSet or ControllerRevision is named after.
+    /// The key of a namespace, of a CRD, of the Service that an Endpoints object belongs to, or of the workload that an
+    /// opaque ReplicaSet or ControllerRevision is named after.
     Key(Bytes),
     /// An owner's name. The uid is not used, because that of an opaque owner cannot be read.
     Owner(String),
@@ -150,8 +150,8 @@ impl<'a> DependentSearch<'a> {
         let mut is_first = true;
         while !wave.is_empty() {
             wave.retain(|it| !self.scope.except.contains(&it.key) && seen.insert((it.key.clone(), it.began)));
-            // Handle namespaces and definitions first. `start_of` uses the start of their deletion to find where the
-            // deletion of an opaque object in them began.
+            // Handle namespaces and CRDs first. `start_of` uses the start of their deletion to find where the deletion
+            // of an opaque object in them began.
             let is_container = |deletion: &KeyDeletion| self.scope.selection.is_container(&deletion.key);
             let (containers, others): (Vec<_>, Vec<_>) = wave.into_iter().partition(is_container);
             let mut causes = self.choose(containers).await?;
@@ -214,7 +214,7 @@ impl<'a> DependentSearch<'a> {
         }
     }
 
-    /// Adds each deletion to the chosen changes, from its first write on. Returns the deletions that are not withheld.
+    /// Adds each deletion to the chosen changes, from its first write on. Returns all but those whose start is unknown.
     async fn choose(&mut self, mut deletions: Vec<KeyDeletion>) -> Result<Vec<KeyDeletion>, ClientError> {
         // `helm uninstall` labels only the newest record of a release. It deletes older ones without a prior write.
         let mut newest_records = HashMap::<String, u64>::new();

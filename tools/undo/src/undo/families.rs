@@ -4,7 +4,7 @@
 //! 1. CustomResourceDefinitions.
 //! 2. Namespaces, each in one transaction with its owners, its ServiceAccount `default` and its ConfigMap
 //!    `kube-root-ca.crt`. Kubernetes would otherwise create new ones.
-//! 3. ServiceAccounts, volumes, claims, Secrets and other objects that start nothing.
+//! 3. ServiceAccounts, volumes, claims, Secrets and other objects that start no pods.
 //! 4. Opaque Secrets, claims and volumes, in one transaction with the next group if all fit.
 //! 5. Workloads and custom resources.
 //! 6. Other opaque objects.
@@ -40,7 +40,8 @@ pub(super) enum FamilyRank {
     DataAndWorkload,
     /// A workload or a custom resource.
     Active,
-    /// An object that cannot be read. It comes after the readable ones, because any of them may be its owner.
+    /// An opaque object that is no ServiceAccount, claim, volume, Secret, workload or custom resource. It comes after
+    /// the readable ones, because any of them may be its owner.
     Opaque,
     /// A ServiceAccount's token. It comes last, so that it also follows a ServiceAccount that has an owner.
     Token,

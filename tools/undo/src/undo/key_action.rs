@@ -20,7 +20,7 @@ pub struct UndoPlan {
     pub(super) value_bytes: usize,
     /// The keys that are not written, each with the reason.
     pub left_out: Vec<(Bytes, LeftOutReason)>,
-    /// The keys that should be written, but whose values cannot be read.
+    /// The keys, and the prefixes of keys, that may need a write but whose history is missing or corrupt.
     pub lost: Vec<(Bytes, LossReason)>,
     pub warnings: Vec<(Bytes, String)>,
     /// Warnings that concern a whole resource, or the whole plan.
@@ -85,8 +85,8 @@ pub struct KeyAction {
     /// terminating because it is opaque (unreadable, usually encrypted).
     pub(super) stops_deletion: bool,
     pub(super) replaces_secret: bool,
-    /// The `metadata.generation` of the living object, if the action reverts that object to an older version; otherwise
-    /// `None`.
+    /// The `metadata.generation` of the existing object, if the action reverts that object to an older version and both
+    /// versions are readable; otherwise `None`.
     pub(super) updated_generation: Option<i64>,
     /// The old `create_revision` of the deleted or terminating key that the action restores; `None` for other actions.
     pub(super) revives: Option<i64>,
