@@ -43,7 +43,7 @@ pub enum LastChangeKind {
     /// The key was deleted, recreated and not edited since, and its deleted version is kept. The number is the revision
     /// at which that deletion began.
     Replacement(i64),
-    /// The deleted key was restored, and not edited since.
+    /// The deleted key was recreated by an undo, or with its old value or uid. It was not edited since.
     Restoration,
     /// The object was restored while it was terminating, and not edited since.
     Revival,

@@ -95,7 +95,7 @@ pub(super) fn defer(scope: &UndoScope, plan: &mut UndoPlan, mut owners: Possible
 }
 
 /// Returns the keys of the deleted rollouts that `actions` restore together with their opaque workload. Each maps to
-/// the `as_of` revision of that workload.
+/// the revision at which the undo reads that workload's old value.
 fn opaque_rollouts(registry: &KubeRegistry, actions: &[KeyAction]) -> HashMap<Bytes, i64> {
     let missing = || actions.iter().filter(|action| action.guard == 0);
     let opaque: HashMap<&Bytes, i64> =

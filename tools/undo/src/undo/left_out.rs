@@ -39,7 +39,7 @@ pub enum LeftOutReason {
     Excepted,
     /// Later writes have replaced the whole change, so nothing is left to undo. The text says what they did.
     Spared(String),
-    /// The object's namespace or CustomResourceDefinition is deleted. The field is the key of that namespace or CRD.
+    /// The object's namespace or CRD is deleted or terminating. The field is the key of that namespace or CRD.
     ContainerGone(Bytes),
     Unreadable,
     NameTaken,
@@ -65,7 +65,8 @@ pub enum LeftOutReason {
     /// Later writes have changed the same fields. The text says what they did.
     Conflict(String),
     Refused(ApiRefusal),
-    /// The undo would delete a namespace, a definition, a volume, a claim, or an owner of one.
+    /// The undo would delete a namespace, CRD, PersistentVolume or PersistentVolumeClaim, an owner of one, or an object
+    /// outside this cluster's key prefix.
     ContainsData,
     /// The Helm release has a newer record that the undo does not change. The number is that record's Helm revision.
     NewerRelease(u64),

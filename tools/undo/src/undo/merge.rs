@@ -19,7 +19,7 @@ use super::managers;
 use crate::history::bookkeeping::{REPLICAS, has_autoscaler, is_bookkeeping};
 use crate::history::facts::text;
 
-/// The fields that an undo never changes. They identify the object, or the apiserver or a controller maintains them.
+/// The fields that the merge never reverts. They identify the object, or the apiserver or a controller maintains them.
 const KEPT: [&str; 6] = [
     "status",
     "metadata.uid",
@@ -218,7 +218,7 @@ fn last_applied(sides: Sides<'_>) -> Option<Value> {
     Some(String::from_utf8(encoded_like(&manifest, b"{}")?).ok()?.into())
 }
 
-/// A list whose items are indexed by a unique label: the values of their `ITEM_KEYS` fields, or a finalizer's name.
+/// A list indexed by each item's unique id, its *label*: the values of its `ITEM_KEYS` fields, or a finalizer's name.
 #[derive(Default)]
 struct KeyedList<'a> {
     labels: Vec<String>,

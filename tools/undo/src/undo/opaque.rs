@@ -79,8 +79,8 @@ pub(super) async fn rewritten_namespaces(
     Ok(rewritten)
 }
 
-/// True if the plan does not write the opaque `namespace`, although its last write, at `written_ms`, may have begun its
-/// deletion. The evidence is that the plan restores an object in it that was deleted by `written_ms + LEAD_MS`.
+/// True if the plan does not write the opaque `namespace`, but restores an object in it that was deleted no later than
+/// `LEAD_MS` after the Namespace's last write, at `written_ms`. That write may then have set its `deletionTimestamp`.
 pub(super) fn may_be_terminating(scope: &UndoScope, plan: &UndoPlan, namespace: &Bytes, written_ms: u64) -> bool {
     let was_deleted_then = |action: &KeyAction| {
         action.revives.is_some()

@@ -378,8 +378,9 @@ impl KeyReversal {
         KeyFinding::LeftOut(key, why)
     }
 
-    /// Records the conflicts for a value that cannot be merged field by field. If a user has changed the key since
-    /// `written`, every difference between `written` and `state` is a conflict, except an object's bookkeeping.
+    /// Records the conflicts for a chosen creation, or a chosen edit that cannot be merged field by field. `written` is
+    /// the version that it wrote. If a user has changed the key since, every difference from `state` is a conflict,
+    /// except in an object's bookkeeping fields: its status, its generation and the annotations that record changes.
     fn record_other_changes(&mut self, key: &[u8], written: &KeyValue, state: &KeyValue) {
         if !self.has_other_changes {
             return;

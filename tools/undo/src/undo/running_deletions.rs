@@ -1,9 +1,10 @@
 //! Waits for the deletion of a namespace or a CustomResourceDefinition to finish, because stopping it is unreliable.
 //!
-//! After a stop, a controller that has begun to delete objects goes on deleting. Also, the ReplicaSet controller keeps
-//! waiting for pods whose creation the terminating namespace has refused. Once the deletion has finished, one undo
-//! restores everything. So the undo stops a deletion only if it is stuck, if the undo would not restore the deleted
-//! objects, or if it would destroy data outside the store: a volume's, or what an operator's finalizer cleans up.
+//! An undo stops a deletion by writing the version without `deletionTimestamp`. But a controller that has begun to
+//! delete objects goes on deleting. Also, the ReplicaSet controller keeps waiting for pods whose creation the
+//! terminating namespace has refused. Once the deletion has finished, one undo restores everything. So the undo stops
+//! only a deletion that is stuck, that removes objects which the undo does not cover, or that may destroy data outside
+//! the store: a volume's, or what an operator's finalizer cleans up.
 
 use std::time::Duration;
 
@@ -137,8 +138,8 @@ async fn finalized_resource(
     Ok(found.map(|((key, _), _)| key))
 }
 
-/// Lists the keys that the deletion of `container` has yet to remove, except ephemeral ones. Each is paired with
-/// revision 0, the current one, for `read_each`.
+/// Lists the keys that the deletion of `container`, a namespace or CRD, has yet to remove, except Kubernetes' events
+/// and leases. Each is paired with revision 0, the current one, for `read_each`.
 async fn objects_left(
     client: &ApiClient,
     selection: &KeySelection,

@@ -58,7 +58,7 @@ pub enum UndoTarget {
 }
 
 impl UndoTarget {
-    /// Builds the target for a selection of several keys: a namespace, all objects or a prefix. Returns `None` if the
+    /// Builds the `Namespace`, `AllObjects` or `Prefix` target that covers all of `selection`. Returns `None` if the
     /// name or prefix cannot be printed verbatim, or if the selection is a CRD with its objects.
     pub fn several(selection: &KeySelection) -> Option<UndoTarget> {
         match &selection.container {

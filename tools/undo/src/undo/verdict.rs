@@ -107,7 +107,7 @@ impl<'a> VersionPair<'a> {
         }
 
         // An opaque old value can be written unchanged if the key was not recreated, so that the uid is the same, and
-        // its type has no generation or status to preserve.
+        // it is a Namespace, or a Secret or ConfigMap, which have no generation or status to preserve.
         let needs_no_edit =
             (!has_status(self.folder) || self.folder == NAMESPACES) && old.create_revision == living.create_revision;
         if (self.old.is_opaque || self.new.is_opaque) && !needs_no_edit && !force {
