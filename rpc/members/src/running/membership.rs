@@ -38,7 +38,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// requests and the flush.
 const STEP_DOWN_MAX: Duration = Duration::from_secs(1);
 
-/// A running member.
+/// This server as a running Raft member: its keyspace, its Raft handle, its connections to the peers, and its health.
 #[derive(Debug)]
 pub struct Membership {
     pub keyspace: Keyspace,
