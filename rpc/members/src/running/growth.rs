@@ -12,7 +12,7 @@ use tonic::Status;
 use super::node::Node;
 use rpc_auth::Tokens;
 
-/// A call of `MemberAdd` that waits for its single node to become a member.
+/// A `MemberAdd` call that arrived while this server ran without Raft. It waits until the server reopens as a member.
 #[derive(Debug)]
 pub(super) struct Addition {
     pub(crate) id: MemberId,
