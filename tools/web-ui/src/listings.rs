@@ -98,7 +98,7 @@ impl NameSearch {
                 revision: self.revision,
                 keys_only: true,
                 with_deleted: self.with_deleted,
-                marks_not_kept: false,
+                ..pb::RangeRequest::default()
             };
             let mut chunks = client.stream("/sternpost.v1.History/Range", request).await?;
             while let Some(pb::Changes { changes, .. }) = chunks.message().await? {

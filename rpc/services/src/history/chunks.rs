@@ -85,11 +85,19 @@ pub(super) struct KeyWalk {
     kind: WalkKind,
     /// The keys that the next chunk looks at. Large values fill a chunk with few.
     step_keys: usize,
+    /// The keys that the answer may still get.
+    left: usize,
 }
 
 impl KeyWalk {
     pub(super) fn new(keys: &KeyFilter, at: Revision, kind: WalkKind) -> KeyWalk {
-        KeyWalk { from: Some(keys.range.start.bytes().clone()), at, kind, step_keys: CHUNK_KEYS }
+        KeyWalk { from: Some(keys.range.start.bytes().clone()), at, kind, step_keys: CHUNK_KEYS, left: usize::MAX }
+    }
+
+    /// Ends the answer after `limit` keys, unless that is 0.
+    pub(super) fn with_limit(self, limit: u64) -> KeyWalk {
+        let left = usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+        KeyWalk { left, step_keys: left.min(CHUNK_KEYS), ..self }
     }
 
     /// Both sides of a key; `None` if the answer leaves it out.
@@ -162,6 +170,11 @@ impl ChangeChunks for KeyWalk {
                 // A list of keys that lacks one would pass for a whole list.
                 let not_kept = Error::Compacted { asked: self.at.0, compacted: view.current().0 };
                 chunk.push(on_unreadable.change(key, sides).ok_or(not_kept)?, permit)?;
+                self.left -= 1;
+                if self.left == 0 {
+                    self.from = None;
+                    break;
+                }
             }
         }
         Ok(Some(chunk.changes))
@@ -514,6 +527,8 @@ mod tests {
             let (found, chunks, _) = run(&keyspace, KeyWalk::new(&keys, keyspace.revision(), kind), &keys);
             assert_eq!(found, expected);
             assert!(chunks < 12, "{chunks}");
+            let (first, ..) = run(&keyspace, KeyWalk::new(&keys, keyspace.revision(), kind).with_limit(3), &keys);
+            assert!(first.iter().eq(expected.iter().take(3)), "{first:?}");
             keyspace.flush().unwrap();
         }
     }

@@ -89,10 +89,10 @@ impl History for HistoryService {
 
     async fn range(&self, request: Request<pb::RangeRequest>) -> Answered<ChangeStream> {
         let (call, (keys, request)) = self.0.begin(request).await?;
-        let pb::RangeRequest { revision, keys_only, with_deleted, marks_not_kept, .. } = request;
+        let pb::RangeRequest { revision, keys_only, with_deleted, marks_not_kept, limit, .. } = request;
         let kind =
             WalkKind::Range { keys_only, with_deleted, on_unreadable: OnUnreadable::asked(false, marks_not_kept) };
-        let walk = KeyWalk::new(&keys, self.revision(revision), kind);
+        let walk = KeyWalk::new(&keys, self.revision(revision), kind).with_limit(limit);
         self.stream(&call, keys, walk).await
     }
 

@@ -2,7 +2,6 @@
 
 use std::ops::Bound;
 
-use bytes::Bytes;
 use redb::ReadableTable;
 
 use super::row_owner::RowOwner;

@@ -109,8 +109,9 @@ impl DbReader {
         visit: &mut impl FnMut(Bytes, RevisionPair, Version) -> bool,
     ) -> Result<(), Error> {
         let mut buffer = ScanBuffer::default();
-        self.scan_borrowed(start, end, at, tombstones, |key, found, version| {
-            visit(buffer.copy(key), found, version.to_version_with(|value| buffer.copy(value)))
+        self.scan_borrowed(start, end, at, tombstones, |key, mut row| {
+            let (found, version) = row.newest(at)?;
+            Ok(visit(buffer.copy(key), found, version.to_version_with(|value| buffer.copy(value))))
         })
     }
 
@@ -123,21 +124,21 @@ impl DbReader {
         mut test: impl FnMut(&[u8]) -> bool,
     ) -> Result<Option<Bytes>, Error> {
         let mut found = None;
-        self.scan_borrowed(start, end, at, Tombstones::All, |key, _, _| {
+        self.scan_borrowed(start, end, at, Tombstones::All, |key, _| {
             found = test(key).then(|| Bytes::copy_from_slice(key));
-            found.is_none()
+            Ok(found.is_none())
         })?;
         Ok(found)
     }
 
-    /// Like `scan`, with each key and version borrowed from its page.
+    /// Like `scan`, but visits each key with the row that has its version. Both are borrowed from their page.
     fn scan_borrowed(
         &self,
         start: &[u8],
         end: Option<&[u8]>,
         at: RevisionPair,
         tombstones: Tombstones,
-        mut visit: impl FnMut(&[u8], RevisionPair, Indexed<'_>) -> bool,
+        mut visit: impl FnMut(&[u8], Versions<'_>) -> Result<bool, Error>,
     ) -> Result<(), Error> {
         if end.is_some_and(|end| end <= start) {
             return Ok(());
@@ -165,8 +166,8 @@ impl DbReader {
             current.enter(prefix);
             if oldest <= at {
                 current.is_visited = true;
-                let (found, version) = layout::read_index_row(key.value(), row.value())?.newest(at)?;
-                if !visit(&layout::unescaped(prefix)?, found, version) {
+                let versions = layout::read_index_row(key.value(), row.value())?;
+                if !visit(&layout::unescaped(prefix)?, versions)? {
                     return Ok(());
                 }
             } else if current.skip_row() {

@@ -253,8 +253,11 @@ impl HistoryView {
             let last = RevisionPair::last_of(at);
             let chunk =
                 self.sources.scan_with(range.start.bytes(), end.as_deref(), last, Tombstones::All, limit.max(1))?;
-            let readable = chunk.found.into_iter().filter_map(|found| self.readable(found, at).transpose());
-            Ok((readable.collect::<Result<_, _>>()?, chunk.next))
+            let mut readable = Vec::with_capacity(chunk.found.len());
+            for found in chunk.found {
+                readable.extend(self.readable(found, at)?);
+            }
+            Ok((readable, chunk.next))
         })
     }
 

@@ -109,6 +109,23 @@ async fn a_shell_passes_the_stored_text_of_a_patch_on_as_text() {
 }
 
 #[tokio::test]
+async fn clusters_without_namespaces_are_found_behind_many_plain_keys() {
+    let (server, mut client) = connected().await;
+    for (folder, hundreds) in [("/app/big/", 101), ("/", 1), ("/one/", 1)] {
+        for hundred in 0..hundreds {
+            let puts = (0..100).map(|nth| TxnOp::put(format!("{folder}{hundred}-{nth}"), "plain", None));
+            client.txn(Txn::new().and_then(Vec::from_iter(puts))).await.unwrap();
+        }
+    }
+    for prefix in ["/one/", "/two/"] {
+        let line =
+            object("configmaps/a/conf", "", "").replace("/registry/", prefix).replace(r#""K""#, r#""ConfigMap""#);
+        write_all(&mut client, &[line]).await;
+    }
+    check(&server, "-n a cm/conf", 1, &["--etcd-prefix: /one/, /two/"]);
+}
+
+#[tokio::test]
 async fn the_prefix_of_kubernetes_is_found_and_a_leased_key_returns_only_on_request() {
     let (server, mut client) = connected().await;
     let cluster = |prefix: &str| {

@@ -103,6 +103,10 @@ pub(crate) fn detached(bytes: &[u8]) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }
 
+fn known_request(keys: pb::Keys) -> pb::RangeRequest {
+    pb::RangeRequest { keys: Some(keys), keys_only: true, with_deleted: true, ..Default::default() }
+}
+
 fn differences_request(keys: &pb::Keys, from: i64, to: i64) -> pb::DifferencesRequest {
     let keys = Some(keys.clone());
     pb::DifferencesRequest { keys, from, to, marks_corrupt: true, marks_not_kept: true, living_only: false }
@@ -414,8 +418,19 @@ impl ApiClient {
 
     /// Streams those of `keys` that have any history, including deleted ones, without values.
     pub async fn known(&self, keys: pb::Keys) -> Result<ChangeReader, Status> {
-        let request = pb::RangeRequest { keys: Some(keys), keys_only: true, with_deleted: true, ..Default::default() };
-        self.stream("/sternpost.v1.History/Range", request).await.map(ChangeReader::new)
+        self.stream("/sternpost.v1.History/Range", known_request(keys)).await.map(ChangeReader::new)
+    }
+
+    /// Returns the first `limit` keys of `known`. The server would otherwise send many more before it learns that they
+    /// are not read.
+    pub(crate) async fn first_of_known(&self, keys: pb::Keys, limit: usize) -> Result<Vec<Bytes>, Status> {
+        let request = pb::RangeRequest { limit: limit as u64, ..known_request(keys) };
+        let mut known = ChangeReader::new(self.stream("/sternpost.v1.History/Range", request).await?);
+        let mut first = Vec::new();
+        while let Some(change) = known.next().await?.filter(|_| first.len() < limit) {
+            first.push(change.key);
+        }
+        Ok(first)
     }
 
     pub async fn get(&self, key: Bytes, revision: i64) -> Result<Option<KeyValue>, Status> {

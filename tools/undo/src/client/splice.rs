@@ -173,6 +173,7 @@ impl Splice {
         if !(request.with_deleted && self.is_live(request.revision)) {
             return Ok(found);
         }
+        let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
         // A key that only the backup knows counts as deleted.
         let earlier = changes(&self.past, RANGE, pb::RangeRequest { revision: 0, keys_only: true, ..request }).await?;
         let mut known: BTreeMap<_, _> = BTreeMap::new();
@@ -181,7 +182,7 @@ impl Splice {
         {
             known.insert(change.key.clone(), change);
         }
-        Ok(stream::iter(known.into_values().map(Ok)).boxed())
+        Ok(stream::iter(known.into_values().take(limit).map(Ok)).boxed())
     }
 
     async fn versions(self: Arc<Self>, request: pb::VersionsRequest) -> Result<Changes, Status> {

@@ -21,6 +21,8 @@ const DEPTH_MAX: usize = 8;
 /// The limits of the search in a store without namespaces: the keys to scan, and the folders in which to read a value.
 const NAMES_MAX: usize = 10_000;
 const FOLDERS_MAX: usize = 32;
+/// The path segments of such a folder, as in `/registry/events/`.
+const FOLDER_DEPTH: usize = 2;
 /// The most clusters that an error message names.
 const NAMED_MAX: usize = 10;
 
@@ -48,6 +50,11 @@ fn cluster_told_by(key: &[u8], value: &[u8]) -> Option<KubeRegistry> {
     let cluster = KubeRegistry::of_object(key, &object)?;
     let is_in_place = cluster.parse(key)?.has_type(&object.kind.to_lowercase());
     if is_in_place && !ObjectFacts::of(value).uid.is_empty() { Some(cluster) } else { None }
+}
+
+/// The prefix of the first of `clusters` that has `key`.
+fn prefix_among<'a>(clusters: &'a [KubeRegistry], key: &[u8]) -> Option<&'a [u8]> {
+    clusters.iter().map(|cluster| cluster.prefix().as_bytes()).find(|prefix| key.starts_with(prefix))
 }
 
 impl KeySelection {
@@ -116,22 +123,39 @@ impl ApiClient {
 
     /// Finds the Kubernetes clusters that store objects in the range `keys`.
     pub async fn registries_in(&self, keys: pb::Keys) -> Result<Vec<KubeRegistry>, Status> {
-        let mut found = self.with_namespaces(keys.clone()).await?;
-        if !found.is_empty() {
-            return Ok(found);
-        }
+        let found = self.with_namespaces(keys.clone()).await?;
+        if found.is_empty() { self.told_by_values(keys).await } else { Ok(found) }
+    }
 
-        // A store that holds only some resource types has no namespaces. Inspect the first value of each folder
-        // instead.
-        let Some(mut known) = if_permitted(self.known(keys).await)? else { return Ok(found) };
+    /// Finds clusters by the first value of each folder, because a store that holds only some resource types has no
+    /// namespaces.
+    async fn told_by_values(&self, mut rest: pb::Keys) -> Result<Vec<KubeRegistry>, Status> {
+        let mut found = Vec::<KubeRegistry>::new();
         let mut asked = Vec::<Bytes>::new();
-        for _ in 0..NAMES_MAX {
-            let Some(pb::Change { key, .. }) = known.next().await? else { break };
-            let is_known = found.iter().any(|cluster| key.starts_with(cluster.prefix().as_bytes()));
-            let folder = key.slice_ref(folder_of_key(&key, 0, 2, b'/'));
-            if !is_known && asked.last() != Some(&folder) && asked.len() < FOLDERS_MAX {
-                asked.push(folder);
-                found.extend(cluster_told_by(&key, &self.last_value(&key).await?));
+        let mut page_keys = 1;
+        let mut names = 0;
+        while names < NAMES_MAX && asked.len() < FOLDERS_MAX {
+            let page = if_permitted(self.first_of_known(rest.clone(), page_keys).await)?.unwrap_or_default();
+            for key in &page {
+                let folder = key.slice_ref(folder_of_key(key, 0, FOLDER_DEPTH, b'/'));
+                if prefix_among(&found, key).is_none() && asked.last() != Some(&folder) && asked.len() < FOLDERS_MAX {
+                    asked.push(folder);
+                    found.extend(cluster_told_by(key, &self.last_value(key).await?));
+                }
+            }
+            names += page.len();
+
+            let is_last_page = page.len() < page_keys || rest.range_end.is_empty();
+            let Some(last) = page.last().filter(|_| !is_last_page) else { break };
+            // A folder above `FOLDER_DEPTH` cannot be skipped, because further folders may lie between its keys.
+            let folder = folder_of_key(last, 0, FOLDER_DEPTH, b'/');
+            let is_deep = folder != folder_of_key(last, 0, FOLDER_DEPTH - 1, b'/');
+            if let Some(done) = prefix_among(&found, last).or(is_deep.then_some(folder)) {
+                rest.key = with_prefix(Bytes::copy_from_slice(done)).range_end;
+                page_keys = 1;
+            } else {
+                rest.key = [last.as_ref(), &[0]].concat().into();
+                page_keys = NAMES_MAX.min(page_keys * 8);
             }
         }
         Ok(found)
@@ -179,7 +203,6 @@ impl ApiClient {
 
     /// Returns the first of `keys` that has a history. `None` if there is none, or if the user may not read them.
     pub async fn first_known(&self, keys: pb::Keys) -> Result<Option<Bytes>, Status> {
-        let Some(mut known) = if_permitted(self.known(keys).await)? else { return Ok(None) };
-        Ok(known.next().await?.map(|change| change.key))
+        Ok(if_permitted(self.first_of_known(keys, 1).await)?.unwrap_or_default().pop())
     }
 }

@@ -194,9 +194,17 @@ impl KeySelection {
             return Ok(true);
         }
 
+        // Mostly the first key decides, which spares the server a long answer.
+        let counts = |key: &Bytes| self.has(key) || self.spared.contains(key);
+        match client.first_of_known(self.keys.clone(), 1).await?.first() {
+            None => return Ok(false),
+            Some(first) if counts(first) => return Ok(true),
+            Some(_) => {}
+        }
+
         let mut known = client.known(self.keys.clone()).await?;
         while let Some(found) = known.next().await? {
-            if self.has(&found.key) || self.spared.contains(&found.key) {
+            if counts(&found.key) {
                 return Ok(true);
             }
         }
