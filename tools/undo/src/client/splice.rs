@@ -177,9 +177,8 @@ impl Splice {
         // A key that only the backup knows counts as deleted.
         let earlier = changes(&self.past, RANGE, pb::RangeRequest { revision: 0, keys_only: true, ..request }).await?;
         let mut known: BTreeMap<_, _> = BTreeMap::new();
-        for change in
-            earlier.map_ok(|change| pb::Change { after: None, ..change }).chain(found).try_collect::<Vec<_>>().await?
-        {
+        let earlier = earlier.take(limit).map_ok(|change| pb::Change { after: None, ..change });
+        for change in earlier.chain(found.take(limit)).try_collect::<Vec<_>>().await? {
             known.insert(change.key.clone(), change);
         }
         Ok(stream::iter(known.into_values().take(limit).map(Ok)).boxed())

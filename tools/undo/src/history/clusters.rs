@@ -145,8 +145,7 @@ impl ApiClient {
             }
             names += page.len();
 
-            let is_last_page = page.len() < page_keys || rest.range_end.is_empty();
-            let Some(last) = page.last().filter(|_| !is_last_page) else { break };
+            let Some(last) = page.last().filter(|_| page.len() == page_keys) else { break };
             // A folder above `FOLDER_DEPTH` cannot be skipped, because further folders may lie between its keys.
             let folder = folder_of_key(last, 0, FOLDER_DEPTH, b'/');
             let is_deep = folder != folder_of_key(last, 0, FOLDER_DEPTH - 1, b'/');
@@ -156,6 +155,10 @@ impl ApiClient {
             } else {
                 rest.key = [last.as_ref(), &[0]].concat().into();
                 page_keys = NAMES_MAX.min(page_keys * 8);
+            }
+            // Ask for nothing outside the range, because the server audits a refusal. A single key has an empty end.
+            if rest.key >= rest.range_end && rest.range_end[..] != [0] {
+                break;
             }
         }
         Ok(found)
