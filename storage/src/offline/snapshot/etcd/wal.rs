@@ -1,8 +1,9 @@
 //! Reads etcd's write-ahead log, to learn whether it has writes that the database file lacks.
 //!
 //! ```text
-//! record   protobuf: 1 kind (2 for an entry) · 2 checksum · 3 data
-//! entry    protobuf: 1 kind (0 for a request) · 2 term · 3 index · 4 data
+//! record     protobuf: 1 kind (2 for an entry, 5 for a snapshot) · 2 checksum · 3 data
+//! entry      protobuf: 1 kind (0 for a request) · 2 term · 3 index · 4 data
+//! snapshot   protobuf: 1 index
 //! ```
 //!
 //! The reader compares no checksums.
@@ -15,6 +16,7 @@ use crate::fs::FileSystem;
 use crate::model::error::Error;
 
 const ENTRY: i64 = 2;
+const SNAPSHOT: i64 = 5;
 const RECORD_KINDS: std::ops::RangeInclusive<i64> = 1..=5;
 const REQUEST: i64 = 0;
 /// The first byte of a put, a delete and a transaction.
@@ -29,15 +31,24 @@ pub(in crate::offline::snapshot) struct AppliedEntries {
     pub(super) counts_all: bool,
 }
 
-/// The index of the first request in the WAL that the file lacks. Errors: `Io`, also without a WAL; `Corrupt`.
+/// The index of the first request in the WAL that the file lacks. Errors: `Io`, also without a WAL; `Corrupt`, also if
+/// the WAL ends before the file does, because it may then have lost later writes too.
 pub(in crate::offline::snapshot) fn first_missing(
     fs: &dyn FileSystem,
     dir: &Path,
     applied: AppliedEntries,
 ) -> Result<Option<u64>, Error> {
     let mut missing = None;
+    let mut reached = 0;
     visit_wal(fs, dir, applied.index, |record| {
-        if let Some(entry) = entry_of(record)? {
+        let record = StoredMessage::read(record).map_err(|_| RecordFault::Garbled)?;
+        if record.number(1) == SNAPSHOT
+            && let Ok(snapshot) = StoredMessage::read(record.bytes(3))
+        {
+            reached = snapshot.number(1).cast_unsigned().max(reached);
+        }
+        if let Some(entry) = entry_of(&record)? {
+            reached = entry.index.max(reached);
             // A new leader replaces the entries from this index on.
             missing = missing.filter(|first| *first < entry.index);
             let counts = entry.request.is_some_and(|first| applied.counts_all || KEY_WRITES.contains(&first));
@@ -45,6 +56,10 @@ pub(in crate::offline::snapshot) fn first_missing(
         }
         Ok(())
     })?;
+    if reached < applied.index {
+        let reason = format!("it ends at raft index {reached}, but the database file has reached {}", applied.index);
+        return Err(Error::corrupt(dir.display().to_string(), reason));
+    }
     Ok(missing)
 }
 
@@ -55,8 +70,7 @@ struct WalEntry {
 }
 
 /// `None` for a record of another kind.
-fn entry_of(record: &[u8]) -> Result<Option<WalEntry>, RecordFault> {
-    let record = StoredMessage::read(record).map_err(|_| RecordFault::Garbled)?;
+fn entry_of(record: &StoredMessage<'_>) -> Result<Option<WalEntry>, RecordFault> {
     match record.number(1) {
         ENTRY => {}
         kind if RECORD_KINDS.contains(&kind) => return Ok(None),
@@ -133,7 +147,7 @@ mod tests {
         for seed in 0..400 {
             let mut rng = Prng::new(seed);
             let (files, requests) = random_log(&mut rng);
-            let applied = AppliedEntries { index: rng.below(requests.len() as u64 + 2), counts_all: rng.chance(50) };
+            let applied = AppliedEntries { index: rng.below(requests.len() as u64 + 1), counts_all: rng.chance(50) };
             let counts = |first: u8| applied.counts_all || ![0x08, 0x42].contains(&first);
             let mut later = (applied.index + 1)..=requests.len() as u64;
             let expected = later.find(|index| requests[*index as usize - 1].is_some_and(counts));
@@ -152,6 +166,29 @@ mod tests {
         assert_eq!(read(&[(0, whole)], AppliedEntries::default()), Ok(Some(1)));
         assert_eq!(read(&[(0, torn.clone())], AppliedEntries::default()), Ok(None));
         assert!(matches!(read(&[(0, torn), (2, Vec::new())], AppliedEntries::default()), Err(Error::Corrupt { .. })));
+    }
+
+    #[test]
+    fn a_log_that_ends_before_the_file_vouches_for_nothing() {
+        let applied = AppliedEntries { index: 2, counts_all: true };
+        let mut log = Vec::new();
+        frame(&mut log, ENTRY, b"\x18\x01\x22\x01\x22");
+        let first_len = log.len();
+        frame(&mut log, ENTRY, b"\x18\x02\x22\x01\x22");
+        frame(&mut log, ENTRY, b"\x18\x03\x22\x01\x22");
+        assert_eq!(read(&[(0, log.clone())], applied), Ok(Some(3)));
+
+        let mut zeroed = log.clone();
+        zeroed[first_len..2 * first_len].fill(0);
+        for (short, index) in [(Vec::new(), 0), (log[..first_len + 9].to_vec(), 1), (zeroed, 1)] {
+            let refusal = read(&[(0, short)], applied).unwrap_err().to_string();
+            assert!(refusal.contains(&format!("it ends at raft index {index}, but")), "{refusal}");
+        }
+
+        // A member that has received a snapshot has no entries up to it.
+        log.truncate(first_len);
+        frame(&mut log, SNAPSHOT, b"\x08\x02\x10\x07");
+        assert_eq!(read(&[(0, log)], applied), Ok(None));
     }
 
     #[test]
