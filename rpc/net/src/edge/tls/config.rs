@@ -137,7 +137,9 @@ impl Named<'_> {
             Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
                 key.refuse(format_args!("the private key is not that of the certificate in {}", self.path.display()))
             }
-            Error::InvalidCertificate(error) => self.refuse(format_args!("the certificate cannot be read: {error}")),
+            Error::InvalidCertificate(_) => {
+                self.refuse("the certificate cannot be read: it is damaged, or not valid X.509")
+            }
             _ => key.refuse(
                 "the private key is damaged or of a kind that is not supported: RSA of 2048 to 8192 bits, \
                  ECDSA on P-256, P-384 or P-521, Ed25519",
