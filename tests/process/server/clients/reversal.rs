@@ -117,12 +117,12 @@ async fn clusters_without_namespaces_are_found_behind_many_plain_keys() {
             client.txn(Txn::new().and_then(Vec::from_iter(puts))).await.unwrap();
         }
     }
-    for prefix in ["/one/", "/two/"] {
+    for prefix in ["/one/", "/t/a/c1/", "/t/a/c2/"] {
         let line =
             object("configmaps/a/conf", "", "").replace("/registry/", prefix).replace(r#""K""#, r#""ConfigMap""#);
         write_all(&mut client, &[line]).await;
     }
-    check(&server, "-n a cm/conf", 1, &["--etcd-prefix: /one/, /two/"]);
+    check(&server, "-n a cm/conf", 1, &["--etcd-prefix: /one/, /t/a/c1/, /t/a/c2/"]);
 }
 
 #[tokio::test]

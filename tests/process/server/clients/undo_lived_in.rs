@@ -165,6 +165,19 @@ async fn a_key_that_somebody_wrote_since_is_spared_and_the_undo_succeeds() {
 }
 
 #[tokio::test]
+async fn a_deletion_whose_version_is_dropped_gets_no_undo_command() {
+    let mut store = shop_with(&[conf("shop/conf", "")]).await;
+    let last = write_all(&mut store.client, &["/app/gone=1", "/app/gone"].map(str::to_owned)).await;
+    store.client.put("compact_rev_key", last.to_string(), None).await.unwrap();
+    store.client.compact(last, None).await.unwrap();
+
+    for (line, part) in [("history /app/gone", "has no undo"), ("history --prefix /app/", "no undo for 1 change")] {
+        let told = check(&store, "root", line, 0, &[part]);
+        assert!(!told.contains("sternpost undo"), "{told}");
+    }
+}
+
+#[tokio::test]
 async fn a_secret_whose_value_is_not_kept_is_named_by_the_listings_and_by_its_own_undo() {
     let mut store = shop_with(&[conf("shop/conf", ""), secret("shop/db"), secret("blog/db")]).await;
     let end = write_all(&mut store.client, &["secrets/blog", "secrets/shop", "configmaps"].map(deleted)).await;
@@ -174,7 +187,7 @@ async fn a_secret_whose_value_is_not_kept_is_named_by_the_listings_and_by_its_ow
     check(&store, "ann", "history -n shop", 0, &["/registry/secrets/shop/db  deleted (value not kept)"]);
     check(&store, "ann", "history -n shop --deleted", 0, &["(value not kept: db)"]);
     for words in [format!("{}..{end}", end - 2), "--deleted --since 1h".to_owned()] {
-        let said = ["restore   /registry/configmaps/shop/conf", "--history-plaintext-secrets"];
+        let said = [", cannot restore 1\n", "restore   /registry/configmaps/shop/conf", "--history-plaintext-secrets"];
         let plan = check(&store, "ann", &format!("undo {words} -n shop --dry-run"), 1, &said);
         let lost = Vec::from_iter(plan.lines().filter_map(|line| line.strip_prefix("lost      ")?.split(':').next()));
         assert_eq!(lost, ["/registry/secrets/shop/db"], "{plan}");

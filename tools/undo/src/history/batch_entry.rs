@@ -95,7 +95,7 @@ impl BatchEntry {
             moment: moment.unwrap_or_default(),
             text: String::new(),
             is_leased: !leases.is_empty() && !leases.contains(&0),
-            lacks_value: story.lacks_value(),
+            lacks_value: story.lacks_value() || story.lacks_deleted_version(),
             is_in_hole: *is_in_hole,
             key_hash,
             kind,

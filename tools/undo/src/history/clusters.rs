@@ -131,16 +131,23 @@ impl ApiClient {
     /// namespaces.
     async fn told_by_values(&self, mut rest: pb::Keys) -> Result<Vec<KubeRegistry>, Status> {
         let mut found = Vec::<KubeRegistry>::new();
-        let mut asked = Vec::<Bytes>::new();
+        let mut asked = 0;
+        let mut plain_folder = None;
         let mut page_keys = 1;
         let mut names = 0;
-        while names < NAMES_MAX && asked.len() < FOLDERS_MAX {
+        while names < NAMES_MAX && asked < FOLDERS_MAX {
             let page = if_permitted(self.first_of_known(rest.clone(), page_keys).await)?.unwrap_or_default();
             for key in &page {
                 let folder = key.slice_ref(folder_of_key(key, 0, FOLDER_DEPTH, b'/'));
-                if prefix_among(&found, key).is_none() && asked.last() != Some(&folder) && asked.len() < FOLDERS_MAX {
-                    asked.push(folder);
-                    found.extend(cluster_told_by(key, &self.last_value(key).await?));
+                if prefix_among(&found, key).is_some() || plain_folder.as_ref() == Some(&folder) || asked == FOLDERS_MAX
+                {
+                    continue;
+                }
+                asked += 1;
+                // A folder that has one cluster may have more, so only a plain value ends the search in it.
+                match cluster_told_by(key, &self.last_value(key).await?) {
+                    Some(cluster) => found.push(cluster),
+                    None => plain_folder = Some(folder),
                 }
             }
             names += page.len();

@@ -120,6 +120,12 @@ impl ChangeStory {
         self.change.before_is_not_kept || self.change.after_is_not_kept
     }
 
+    /// True for a deletion whose previous version a compaction has dropped. In a replica's hole, that version may never
+    /// have been seen instead.
+    pub(crate) fn lacks_deleted_version(&self) -> bool {
+        self.change.before.is_none() && self.change.after.is_none() && !self.change.is_in_hole
+    }
+
     /// True if a field has changed, or if that is unknown because a value was not kept.
     pub fn has_news(&self) -> bool {
         self.lacks_value() || !self.changes.fields.is_empty()

@@ -85,7 +85,7 @@ impl LastChange {
                 kind: kind.unwrap_or(LastChangeKind::Unknown),
                 moment: moment.unwrap_or_default(),
                 headline: story.headline(),
-                lacks_old_value: story.change.before_is_not_kept,
+                lacks_old_value: story.change.before_is_not_kept || story.lacks_deleted_version(),
                 has_deleted_value: before.is_some() && after.is_none(),
                 is_in_hole: story.change.is_in_hole,
                 is_unseen: story.change.is_in_hole && before.is_none() && after.is_none(),

@@ -34,15 +34,17 @@ pub struct PlanCounts {
     deletes: usize,
     spares: usize,
     withholds: usize,
+    /// The keys, and ranges of keys, whose old values are no longer kept.
+    lacks: usize,
     /// The number of deleted RoleBindings and ClusterRoleBindings that the plan restores.
     bindings: usize,
 }
 
 impl fmt::Display for PlanCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let PlanCounts { restores, overwrites, deletes, spares, withholds, bindings } = *self;
+        let PlanCounts { restores, overwrites, deletes, spares, withholds, lacks, bindings } = *self;
         write!(f, "restores {restores}, overwrites {overwrites}, deletes {deletes}")?;
-        for (verb, count) in [("spares", spares), ("withholds", withholds)] {
+        for (verb, count) in [("spares", spares), ("withholds", withholds), ("cannot restore", lacks)] {
             if count > 0 {
                 write!(f, ", {verb} {count}")?;
             }
@@ -63,7 +65,8 @@ impl UndoPlan {
             overwrites,
             deletes,
             spares: self.spared_keys().count(),
-            withholds: self.withheld_keys().count() + self.lost.len(),
+            withholds: self.withheld_keys().count(),
+            lacks: self.lost.len(),
             bindings: self.actions.iter().filter(|action| action.returns_binding).count(),
         }
     }
