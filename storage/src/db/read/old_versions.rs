@@ -50,7 +50,7 @@ impl DbReader {
         &self,
         start: &[u8],
         end: Option<&[u8]>,
-        visit: &mut dyn FnMut(&[u8], VersionSummary) -> Result<(), Error>,
+        visit: &mut impl FnMut(&[u8], VersionSummary) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut rows = self.index_from(&layout::key_prefix(start))?;
         let end = end.map(layout::key_prefix);
