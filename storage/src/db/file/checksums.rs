@@ -7,7 +7,7 @@
 //!
 //! Cost: a hash per miss of redb's cache, and memory of at most 0.25 % of the file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Mutex;
 
@@ -131,6 +131,7 @@ pub(super) fn find_corrupt_page(file: &dyn File, header: &[u8], list: TableList)
     let file_len = file.len()?;
     let mut unread = Vec::from_iter(list.root(header).map(|root| (root, RowWidths::VARIABLE, Links::ToTables)));
     let mut bytes = Vec::new();
+    let mut parents = BTreeSet::new();
     while let Some((link, widths, links)) = unread.pop() {
         if link.offset + link.len > file_len {
             return Ok(Some(link.offset));
@@ -140,6 +141,12 @@ pub(super) fn find_corrupt_page(file: &dyn File, header: &[u8], list: TableList)
         file.read_at(link.offset, &mut bytes)?;
         let page = TreePage { bytes: &bytes, widths };
         if page.checksum() != Some(link.checksum) {
+            return Ok(Some(link.offset));
+        }
+
+        // A tree has one path to each page. A second path may be a cycle, which would never end this walk.
+        let has_links = !page.is_leaf() || links == Links::ToTables;
+        if has_links && !parents.insert(link.offset) {
             return Ok(Some(link.offset));
         }
 

@@ -27,21 +27,29 @@ fn redb_page(input: &[u8]) -> bool {
         let _ = (page.checksum(), page.rows().count());
     }
 
-    // This header makes the page the root of the tables, with the right checksum.
     let checksum = root.checksum();
-    let mut header = [0; HEADER_BYTES];
-    header[COMMITS][1] = 1;
-    header[COMMITS][16..20].copy_from_slice(&checksum.unwrap_or(0).to_le_bytes());
-
+    let header = header_above(checksum.unwrap_or(0));
     let checksums = PageChecksums::new(correct_byte);
     checksums.record_header(&header);
     assert_eq!(checksums.check(PAGE_BYTES, &bytes) == PageState::Intact, checksum.is_some());
 
-    let fs = disk_with("/in/file", &[&[0; PAGE], &bytes[..]].concat());
-    let file = fs.open(Path::new("/in/file"), OpenMode::Read).unwrap();
-    let corrupt = find_corrupt_page(&*file, &header, TableList::Ours).unwrap();
+    let corrupt = corrupt_page_of(&header, &bytes);
     assert!(checksum.is_some() || corrupt == Some(PAGE_BYTES));
     checksum.is_some()
+}
+
+/// A header that makes the first page the root of the tables, with this checksum.
+fn header_above(checksum: u32) -> [u8; HEADER_BYTES] {
+    let mut header = [0; HEADER_BYTES];
+    header[COMMITS][1] = 1;
+    header[COMMITS][16..20].copy_from_slice(&checksum.to_le_bytes());
+    header
+}
+
+fn corrupt_page_of(header: &[u8], first_page: &[u8]) -> Option<u64> {
+    let fs = disk_with("/in/file", &[&[0; PAGE], first_page].concat());
+    let file = fs.open(Path::new("/in/file"), OpenMode::Read).unwrap();
+    find_corrupt_page(&*file, header, TableList::Ours).unwrap()
 }
 
 fn seeds() -> Vec<Vec<u8>> {
@@ -50,4 +58,20 @@ fn seeds() -> Vec<Vec<u8>> {
     let mut branch = [0; 64];
     page::make_dead_end(&mut branch);
     file.chunks(PAGE).chain([&branch[..]]).filter(has_checksum).map(|page| without_last_zeros(page).to_vec()).collect()
+}
+
+#[test]
+fn a_branch_that_links_to_itself_is_corrupt() {
+    // The only key ends at offset 4, so the checksum does not cover the two links that repeat it.
+    let mut bytes = vec![0; PAGE];
+    bytes[..4].copy_from_slice(&[2, 0, 1, 0]);
+    bytes[56] = 4;
+    let checksum = TreePage { bytes: &bytes, widths: RowWidths::VARIABLE }.checksum().unwrap();
+    for at in [8, 24] {
+        bytes[at..at + 4].copy_from_slice(&checksum.to_le_bytes());
+    }
+
+    let root = TreePage { bytes: &bytes, widths: RowWidths::VARIABLE };
+    assert!(root.children().all(|child| child.offset == PAGE_BYTES && Some(child.checksum) == root.checksum()));
+    assert_eq!(corrupt_page_of(&header_above(checksum), &bytes), Some(PAGE_BYTES));
 }
