@@ -47,3 +47,11 @@ fn seeds() -> Vec<Vec<u8>> {
 fn no_mutation_of_a_seed_breaks_a_parser() {
     TARGETS.into_iter().for_each(|target| kit::fuzz::replay(target, 5000));
 }
+
+#[test]
+fn a_value_that_looks_like_a_long_number_of_a_tree_stays_a_string() {
+    let tree = objects::ReadableValue::of(b"[12345678901234567890123]").json();
+    let marked = tree.get(0).and_then(|number| number.as_str()).unwrap().to_owned();
+    let keys = [KeyValue { key: "a".into(), value: marked.into(), ..KeyValue::default() }];
+    assert_eq!(read(written(&keys).as_bytes()).unwrap(), keys);
+}

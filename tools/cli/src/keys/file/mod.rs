@@ -21,7 +21,7 @@ use std::fmt;
 use std::io::{self, BufReader, Read};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use objects::escaped_json_line;
+use objects::escaped_json_text;
 use rpc_wire::pb::mvccpb::KeyValue;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
@@ -59,7 +59,8 @@ fn has_control(text: &str) -> bool {
 }
 
 fn text_member(name: &str, text: &str) -> String {
-    format!("\"{name}\": {}", escaped_json_line(&text))
+    let json = serde_json::to_string(text).expect("a string is valid JSON");
+    format!("\"{name}\": {}", escaped_json_text(&json))
 }
 
 /// What a file says beside its keys and values.
