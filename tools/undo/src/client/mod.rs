@@ -427,7 +427,11 @@ impl ApiClient {
         let request = pb::RangeRequest { limit: limit as u64, ..known_request(keys) };
         let mut known = ChangeReader::new(self.stream("/sternpost.v1.History/Range", request).await?);
         let mut first = Vec::new();
-        while let Some(change) = known.next().await?.filter(|_| first.len() < limit) {
+        while let Some(change) = known.next().await? {
+            // During a rolling upgrade, a member of 0.9.0 ignores the limit.
+            if first.len() == limit {
+                break;
+            }
             first.push(change.key);
         }
         Ok(first)

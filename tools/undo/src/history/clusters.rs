@@ -152,7 +152,10 @@ impl ApiClient {
             }
             names += page.len();
 
-            let Some(last) = page.last().filter(|_| page.len() == page_keys) else { break };
+            if page.len() < page_keys {
+                break;
+            }
+            let last = page.last().expect("a full page has a key");
             // A folder above `FOLDER_DEPTH` cannot be skipped, because further folders may lie between its keys.
             let folder = folder_of_key(last, 0, FOLDER_DEPTH, b'/');
             let is_deep = folder != folder_of_key(last, 0, FOLDER_DEPTH - 1, b'/');
