@@ -52,6 +52,27 @@ async fn corruption_is_named_and_never_bridged() {
 }
 
 #[tokio::test]
+async fn a_corrupt_description_fails_the_check_until_a_full_snapshot_replaces_it() {
+    let destination = Destination::directory();
+    let server = destination.start(&[]).await;
+    put(&server, "a", "1").await;
+    upload(&server, "--full");
+    let full_snapshot = destination.objects("full").pop().unwrap();
+    let description =
+        full_snapshot.ancestors().map(|folder| folder.join("line.json")).find(|file| file.exists()).unwrap();
+
+    fs::write(&description, "{").unwrap();
+    check_has(&destination.run("check", &[]).unwrap_err(), "line.json of the timeline");
+    assert_eq!(destination.restored(&[]).await, Contents::of(&server).await);
+    fs::remove_file(&description).unwrap();
+    check_has(&destination.run("check", &[]).unwrap_err(), "line.json of the timeline");
+
+    put(&server, "b", "2").await;
+    upload(&server, "--full");
+    check_has(&destination.run("check", &[]).unwrap(), "the backup is sound");
+}
+
+#[tokio::test]
 async fn a_restart_writes_again_what_the_bucket_has_lost_or_reports_the_corruption_as_a_hole() {
     let destination = Destination::directory();
     let mut server = destination.start(&[]).await;

@@ -116,6 +116,14 @@ fn check_timeline(
     let misdating =
         catalog.misdating(timeline, now_ms()).filter(|misdating| !misdating.is_corrected_at(backup::Moment::Newest));
     report.faults.extend(misdating.map(|misdating| misdating.to_string()));
+    // The server writes the description before a timeline's first full snapshot, so one that restores has had it.
+    if report.restored.is_some() && source.bucket.origin_of(timeline.id).map_err(explain)?.is_none() {
+        report.faults.push(format!(
+            "line.json of the timeline {} is missing, corrupt or not readable, so its cluster and parent are unknown; \
+             if a server still writes that timeline, delete the file and run `sternpost backup now --full`",
+            timeline.id
+        ));
+    }
 
     let restored = report.restored.map(|(end, keys)| format!("restored and compared {keys} keys of {end}"));
     let summary = format!(
