@@ -99,7 +99,7 @@ pub enum PeerQuestion {
     Health,
     /// Like `RenewFor`, but the receiver first applies all acknowledged writes, and also returns its revision.
     RenewWithRevision(Caller, LeaseId),
-    /// Like `Applied`. Only a release that can apply a *bump*, a log entry that raises the revision, answers it.
+    /// Like `Applied`. A member of 0.9.0 asks it of all others before it writes a log entry that raises the revision.
     MayBump,
     /// Sent by a member that the receiver cannot dial. Asks the receiver to stream the requests that it has for the
     /// sender in the response, as `PeerAnswer::Question`.

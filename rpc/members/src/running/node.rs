@@ -18,7 +18,7 @@ use super::health::{VOLUME_SHORT, disk_trouble};
 use super::membership::Membership;
 use super::recovery::{finish_recovery, finish_single_recovery};
 use super::single::SingleNode;
-use crate::protocol::{PeerAnswer, PeerQuestion};
+use crate::protocol::PeerQuestion;
 use crate::start_error::StartError;
 use rpc_auth::{Authenticator, Tokens};
 use rpc_state::errors::RequestErrors;
@@ -173,19 +173,6 @@ impl Node {
             }
             Node::Member(member) => member.erase_everywhere().await,
         }
-    }
-
-    /// Returns the ids of the members that do not confirm that their release can apply a *bump*, a log entry that
-    /// raises the revision. A member of an older release would stop at such an entry.
-    pub async fn members_without_bump(&self) -> Vec<u64> {
-        let Node::Member(member) = self else { return Vec::new() };
-        let mut unready = Vec::new();
-        for id in member.handle.store().table().members.keys() {
-            if !matches!(member.in_time(member.ask(*id, PeerQuestion::MayBump)).await, Ok(PeerAnswer::Applied(_))) {
-                unready.push(id.0);
-            }
-        }
-        unready
     }
 
     /// Returns a future that resolves with the error that ends a watch stream, so that the client tries another member.

@@ -137,7 +137,7 @@ impl<'a> Start<'a> {
             }
             // The failed start has upgraded the files' format. Warn here, because only a successful open logs that.
             if was_old && !storage::upgrade::is_due(fs.as_ref(), &dir) {
-                warn!("the start has failed after it began to upgrade the files; 0.8.0 opens them, and 0.5.0 does not");
+                warn!("the start has failed after it began to upgrade the files; 0.9.0 opens them, and 0.5.0 does not");
             }
         })
     }

@@ -166,11 +166,8 @@ impl History for HistoryService {
             }
         };
 
-        reply.unready_members = self.0.config.node.members_without_bump().await;
-        if reply.unready_members.is_empty() {
-            reply.revision = call.write(|keyspace| keyspace.bump_revision(bump)).await?.0;
-            info!(%from, to = reply.revision, "raised the revision for keys from another store");
-        }
+        reply.revision = call.write(|keyspace| keyspace.bump_revision(bump)).await?.0;
+        info!(%from, to = reply.revision, "raised the revision for keys from another store");
         Ok(Response::new(reply))
     }
 }

@@ -47,8 +47,7 @@ pub(crate) enum Command {
         compacted: i64,
         to: i64,
     },
-    /// Raises the revision of a running store to this one, and compacts nothing. Releases up to 0.8.0 cannot apply it,
-    /// so its writer first asks every member.
+    /// Raises the revision of a running store to this one, and compacts nothing.
     Bump(i64),
     /// A lease and its TTL in seconds.
     LeaseGrant(LeaseId, i64),

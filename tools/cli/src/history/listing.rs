@@ -316,7 +316,7 @@ impl HistoryRun<'_> {
         print(format_args!("to undo revision {}{effect}:\n  {command}", last.moment.revision))
     }
 
-    /// True if the change is one to print. An older server does not pick the deletions itself.
+    /// True if the change is one to print.
     fn wants(&self, change: &pb::Change) -> bool {
         let is_noise = || {
             let shows_all = self.question.view.verbose || self.question.view.output == Format::Json;

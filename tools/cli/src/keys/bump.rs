@@ -33,7 +33,7 @@ pub(super) enum BumpRefusal {
          --bump-revision {0} --mark-compacted"
     )]
     Unsupported(i64),
-    #[error("the member {0:x} is down or runs an earlier release, so start or upgrade it")]
+    #[error("the member {0:x} is down, and 0.9.0 needs all members for that, so start it")]
     Member(u64),
     #[error("no store reaches the file's revision, so correct it")]
     TooHigh,

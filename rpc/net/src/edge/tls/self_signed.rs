@@ -42,8 +42,8 @@ impl SelfSigned {
     }
 }
 
-/// Chooses other file names for a member while the usual ones contain etcd's key. Members of 0.8 cannot verify that key,
-/// and etcd must still start if the migration is called off. Clients keep the certificate that they already trust.
+/// Chooses other file names for a member while the usual ones contain etcd's key, because etcd must still start if the
+/// migration is called off. Clients keep the certificate that they already trust.
 pub(super) fn spare_files_of_etcd(settings: &mut TlsSettings) {
     let [role, _] = settings.flags.roles;
     if role != CertificateRole::Peer {
