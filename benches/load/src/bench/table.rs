@@ -173,17 +173,22 @@ fn rows_by_origin(records: &[Record], sections: &[Section<'_>]) -> BTreeMap<RowO
     groups
 }
 
-/// The headline: two clusters, the largest that each server holds, and the mean of all calls.
+/// The headline: the clusters that both servers finish, the largest that each holds, and the mean of all calls. It has
+/// ratios, because a time differs fivefold between machines.
 fn front_table(records: &[Record], calls: Option<&CallsMean>) -> String {
     let mut text = String::from("| work | figure | Sternpost | etcd |\n|---|---|--:|--:|\n");
     let clusters = clusters(records);
     for (&nodes, row) in clusters.iter().filter(|(nodes, _)| HEADLINE_NODES.contains(nodes)) {
         let measured = Measured::newest(records, row);
+        if !measured.failed.is_empty() {
+            continue;
+        }
         let mut title = format!("{} nodes", grouped(nodes.into(), 0));
         for Line { figure, heading, .. } in CLUSTER.iter().filter(|line| line.role == Role::Headline) {
-            let [ours, etcd] = CLUSTER_SERVERS.map(|server| measured.cell(server, figure, Summary::rounded));
+            let (name, _unit) = heading.rsplit_once(", ").expect("a headline's heading ends with its unit");
+            let ratio = measured.ratio(measured.best_etcd(figure), figure);
             let title = std::mem::take(&mut title);
-            text += &format!("| {title} | {heading} | {ours} | {etcd} |\n");
+            text += &format!("| {title} | relative {name} | {ratio} | 1.00 |\n");
         }
     }
 
@@ -462,10 +467,12 @@ mod tests {
         ];
         assert!(front_table(&records, None).contains("| nodes | 15,000 or more | below 10,000 |"));
 
-        records.extend([cluster(5000, "etcd-apart", Some(90.0)), cluster(20_000, "sternpost", Some(1100.0))]);
+        records.extend([cluster(5000, "sternpost", Some(45.0)), cluster(5000, "etcd-apart", Some(90.0))]);
+        records.push(cluster(20_000, "sternpost", Some(1100.0)));
         let table = front_table(&records, None);
         assert!(table.contains("| nodes | 15,000 | 5,000 |"), "{table}");
-        assert!(table.contains("| 10,000 nodes | p99 of writes, ms | 40 | failed |"), "{table}");
+        assert!(table.contains("| 5,000 nodes | relative p99 of writes | 0.50 | 1.00 |"), "{table}");
+        assert!(!table.contains("10,000 nodes"), "{table}");
         assert!(!table.contains("20,000") && whole_table(&records).contains("`cluster-20000`"), "{table}");
     }
 
