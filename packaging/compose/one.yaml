@@ -2,7 +2,7 @@
 services:
   etcd:
     # The name that `docker load` gives the image of packaging/build. The project publishes nothing under it.
-    image: localhost/sternpost/etcd:3.7.5-sternpost.0.9.0
+    image: localhost/sternpost/etcd:3.7.5-sternpost.0.10.0
     pull_policy: never
     restart: unless-stopped
     # With the last upload of a backup, a stop can take longer than Docker's default of 10 s.

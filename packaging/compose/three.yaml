@@ -15,7 +15,7 @@ x-variables: &variables
 
 x-image: &image
   # The name that `docker load` gives the image of packaging/build. The project publishes nothing under it.
-  image: localhost/sternpost/etcd:3.7.5-sternpost.0.9.0
+  image: localhost/sternpost/etcd:3.7.5-sternpost.0.10.0
   pull_policy: never
 
 x-member: &member

@@ -1,8 +1,5 @@
 //! The crate `sternpost` as its users see it: the builder, requests, watches, the test server, and the manual's programs.
 
-// The programs of 0.8.0 depend on redb 4 themselves.
-extern crate redb4 as redb;
-
 mod crash_test;
 mod damage;
 mod documented;

@@ -1,15 +1,15 @@
-//! Uses each member that the manual or the front page of 0.8.0 names without a program, spelled as 0.8.0 has it.
+//! Uses each member that the manual or the front page of 0.9.0 names without a program, spelled as 0.9.0 has it.
 
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::time::Duration;
 
-use sternpost::fs::sim::{CrashStyle, Fault, FaultKind};
+use sternpost::fs::sim::{CrashStyle, CrashTest, Fault, FaultKind};
 use sternpost::fs::{FileSystem, IoFile, RealFs, SimFs};
 use sternpost::typed::{Encoding, Object, ObjectError, ObjectEvent, Objects};
 use sternpost::{
     BoxError, COMMAND_BYTES_MAX, DeleteRange, Error, ErrorKind, HistoryPolicy, KeyValue, Keyspace, KeyspaceBuilder,
-    Options, Put, RangeRequest, Revision, Scan, Transaction, TransactionScan, UpdateError, UpdateReply, Watch,
-    WatchSpec, WritePermit,
+    ManualClock, Options, Put, RangeRequest, Revision, Scan, Transaction, TransactionScan, UpdateError, UpdateReply,
+    Watch, WatchSpec, WritePermit,
 };
 
 fn builder() -> KeyspaceBuilder {
@@ -24,7 +24,7 @@ fn put(keyspace: &Keyspace, key: &str, value: &str) -> Result<Revision, Error> {
 fn the_builder_takes_its_settings() -> Result<(), BoxError> {
     let dir = tempfile::tempdir()?;
     let keyspace = Keyspace::builder(&dir)
-        .options(Options { ballast_bytes: 0, ..Options::standard() })
+        .options(Options { ballast_bytes: 0, caches_values: false, cache_bytes: 1 << 20, ..Options::standard() })
         .allow_commands_up_to(2 * COMMAND_BYTES_MAX)
         .history(HistoryPolicy::new(Duration::from_secs(3600)))
         .auto_compact(Duration::from_secs(300))
@@ -146,6 +146,31 @@ async fn a_renewing_lease_reports_its_end() -> Result<(), BoxError> {
 }
 
 #[test]
+fn a_manual_clock_expires_a_lease() -> Result<(), BoxError> {
+    let clock = ManualClock::new();
+    let keyspace = builder().clock(clock.clone()).open()?;
+    let lease = keyspace.lease_grant(None, 60).wait()?.id;
+    keyspace.put(Put::new("leader", "a")?.with_lease(lease)).wait()?;
+
+    let mut watch = keyspace.watch(WatchSpec::key("leader")?)?;
+    clock.advance(Duration::from_secs(120));
+    assert_eq!(watch.next_batch().wait()?.events[0].value(), None);
+    Ok(())
+}
+
+#[test]
+fn a_crash_test_passes_on_a_boxed_error() -> Result<(), BoxError> {
+    let workload = |disk: &SimFs| Ok(IoFile::create(disk, "colour")?.write_all(b"blue")?);
+    let check = |_: &SimFs, _: &[u64]| Err::<(), BoxError>("lost".into());
+
+    let dir = tempfile::tempdir()?;
+    let failure = CrashTest::new().save_in(dir.path()).run_with::<BoxError>(workload, check).unwrap_err();
+    let file = failure.cut.clone().unwrap().file.unwrap();
+    assert_eq!(CrashTest::replay_with(&file, check), Err(failure));
+    Ok(())
+}
+
+#[test]
 fn objects_are_read_changed_and_deleted() -> Result<(), BoxError> {
     let keyspace = builder().open()?;
     let jobs: Objects<u32> = keyspace.objects("jobs/");
@@ -159,6 +184,8 @@ fn objects_are_read_changed_and_deleted() -> Result<(), BoxError> {
     jobs.compute("a", async |job| Ok::<_, BoxError>(job.map(|job| job.value + 1))).wait()?;
     assert_eq!(jobs.get("a")?.unwrap().value, 3);
     assert_eq!(jobs.get_at("a", Revision(first.mod_revision))?.unwrap().value, 1);
+    let read = keyspace.transaction(|keys| Ok(jobs.object_in(keys, "a")?)).wait()?;
+    assert_eq!(read.value.unwrap().create_revision, first.mod_revision);
 
     let deletion = jobs.try_delete("a", |_| Ok::<_, BoxError>(())).wait()?;
     assert_eq!(deletion.revision, keyspace.revision());

@@ -1,4 +1,4 @@
-//! The folder `examples` of 0.8.0. Each has a test that runs it, except `kubernetes`, which needs a kube-apiserver.
+//! The folder `examples` of 0.9.0. Each has a test that runs it, except `kubernetes`, which needs a kube-apiserver.
 
 #[path = "apiserver/main.rs"]
 mod apiserver;

@@ -32,7 +32,7 @@ fn the_example_of_transactions_and_watches_runs() -> Result<(), Box<dyn std::err
 
         // The old value stays readable until a compaction.
         assert_eq!(keyspace.get_at("colour", red)?.unwrap().value, "red");
-        keyspace.compact(batch.revision.0).await?;
+        keyspace.compact(batch.revision).await?;
         assert!(matches!(keyspace.get_at("colour", red), Err(Error::Compacted { .. })));
         Ok(())
     }

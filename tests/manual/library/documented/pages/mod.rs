@@ -1,4 +1,4 @@
-//! The programs in the README, the manual and the front page of 0.8.0.
+//! The programs in the README, the manual and the front page of 0.9.0.
 
 mod crash_test;
 mod embedded_server;
@@ -10,6 +10,7 @@ mod readme;
 mod test_server;
 mod transactions;
 mod typed_objects;
+mod watches;
 
 use std::process::Command;
 
