@@ -29,72 +29,6 @@ pub(super) async fn logged_in(server: &Server) -> TcpStream {
     stream
 }
 
-#[tokio::test]
-async fn a_watch_too_many_is_refused_and_the_others_go_on() {
-    let server = with_little_memory().await;
-    let mut client = Client::connect([server.url()], None).await.unwrap();
-    let served = async {
-        let mut watches = Vec::new();
-        let refusal = loop {
-            match client.watch("other", None).await {
-                Ok(watch) => watches.push(watch),
-                Err(Error::GRpcStatus(refusal)) => break refusal,
-                Err(error) => panic!("{error}"),
-            }
-            assert!(watches.last_mut().unwrap().message().await.unwrap().unwrap().created());
-        };
-        assert_eq!(refusal.code(), tonic::Code::ResourceExhausted);
-        assert!(refusal.message().contains("too many open calls"), "{refusal}");
-        assert!(watches.len() > 2500, "{} watches", watches.len());
-        let mut second = Client::connect([server.url()], None).await.unwrap();
-        for _ in 0..200 {
-            watches.push(second.watch("other", None).await.unwrap());
-            assert!(watches.last_mut().unwrap().message().await.unwrap().unwrap().created());
-        }
-        let puts = (0..100).map(|_| {
-            let mut client = client.clone();
-            async move { client.put("own", "", None).await.expect("the full connection can write") }
-        });
-        tokio::task::JoinSet::from_iter(puts).join_all().await;
-        let lease = client.lease_grant(60, None).await.unwrap().id();
-        client.lease_keep_alive(lease).await.expect("the full connection can renew");
-        others_are_served(&server.channel()).await;
-        for watch in &mut watches {
-            assert_eq!(watch.message().await.unwrap().unwrap().events().len(), 1);
-        }
-        drop(watches);
-        // The server learns of the ended streams a little later.
-        while client.watch("other", None).await.is_err() {}
-    };
-    timeout(TIMEOUT, served).await.expect("no call hangs");
-}
-
-#[tokio::test]
-async fn one_connection_carries_10_000_watch_streams() {
-    let server = capped().await;
-    let client = Client::connect([server.url()], None).await.unwrap();
-    let served = async {
-        let opening = (0..100).map(|_| {
-            let mut client = client.watch_client();
-            async move {
-                let mut watches = Vec::new();
-                for _ in 0..100 {
-                    watches.push(client.watch("other", None).await.unwrap());
-                    assert!(watches.last_mut().unwrap().message().await.unwrap().unwrap().created());
-                }
-                watches
-            }
-        });
-        let mut watches = tokio::task::JoinSet::from_iter(opening).join_all().await;
-
-        others_are_served(&server.channel()).await;
-        for watch in watches.iter_mut().flatten() {
-            assert_eq!(watch.message().await.unwrap().unwrap().events().len(), 1);
-        }
-    };
-    timeout(2 * TIMEOUT, served).await.expect("no call hangs");
-}
-
 /// Opens many connections that each send `input`. The server may close any of them.
 async fn check_survives(input: &[u8], connections: usize, connect: impl AsyncFn(&Server) -> TcpStream) {
     let server = with_little_memory().await;
@@ -158,4 +92,74 @@ async fn a_call_counts_until_its_reply_has_left() {
         }
     }
     panic!("10,000 calls are open");
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_watch_too_many_is_refused_and_the_others_go_on() {
+        let server = with_little_memory().await;
+        let mut client = Client::connect([server.url()], None).await.unwrap();
+        let served = async {
+            let mut watches = Vec::new();
+            let refusal = loop {
+                match client.watch("other", None).await {
+                    Ok(watch) => watches.push(watch),
+                    Err(Error::GRpcStatus(refusal)) => break refusal,
+                    Err(error) => panic!("{error}"),
+                }
+                assert!(watches.last_mut().unwrap().message().await.unwrap().unwrap().created());
+            };
+            assert_eq!(refusal.code(), tonic::Code::ResourceExhausted);
+            assert!(refusal.message().contains("too many open calls"), "{refusal}");
+            assert!(watches.len() > 2500, "{} watches", watches.len());
+            let mut second = Client::connect([server.url()], None).await.unwrap();
+            for _ in 0..200 {
+                watches.push(second.watch("other", None).await.unwrap());
+                assert!(watches.last_mut().unwrap().message().await.unwrap().unwrap().created());
+            }
+            let puts = (0..100).map(|_| {
+                let mut client = client.clone();
+                async move { client.put("own", "", None).await.expect("the full connection can write") }
+            });
+            tokio::task::JoinSet::from_iter(puts).join_all().await;
+            let lease = client.lease_grant(60, None).await.unwrap().id();
+            client.lease_keep_alive(lease).await.expect("the full connection can renew");
+            others_are_served(&server.channel()).await;
+            for watch in &mut watches {
+                assert_eq!(watch.message().await.unwrap().unwrap().events().len(), 1);
+            }
+            drop(watches);
+            // The server learns of the ended streams a little later.
+            while client.watch("other", None).await.is_err() {}
+        };
+        timeout(TIMEOUT, served).await.expect("no call hangs");
+    }
+
+    #[tokio::test]
+    async fn one_connection_carries_10_000_watch_streams() {
+        let server = capped().await;
+        let client = Client::connect([server.url()], None).await.unwrap();
+        let served = async {
+            let opening = (0..100).map(|_| {
+                let mut client = client.watch_client();
+                async move {
+                    let mut watches = Vec::new();
+                    for _ in 0..100 {
+                        watches.push(client.watch("other", None).await.unwrap());
+                        assert!(watches.last_mut().unwrap().message().await.unwrap().unwrap().created());
+                    }
+                    watches
+                }
+            });
+            let mut watches = tokio::task::JoinSet::from_iter(opening).join_all().await;
+
+            others_are_served(&server.channel()).await;
+            for watch in watches.iter_mut().flatten() {
+                assert_eq!(watch.message().await.unwrap().unwrap().events().len(), 1);
+            }
+        };
+        timeout(2 * TIMEOUT, served).await.expect("no call hangs");
+    }
 }

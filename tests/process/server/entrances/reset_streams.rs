@@ -72,26 +72,26 @@ async fn connection_after(server: &Server, ending: Ending, batches: usize) -> Op
     Some(stream.into_inner())
 }
 
-#[tokio::test]
-async fn reset_streams_count_against_the_memory() {
-    let server = with_little_memory().await;
-    let mut client = Client::connect([server.url()], None).await.unwrap();
-    let mut watch = client.watch("other", None).await.unwrap();
-    assert!(watch.message().await.unwrap().unwrap().created());
-
-    // At the size small, neither ending fills the budget alone. At the size long, they exceed the server's memory.
-    let mut connections = Vec::new();
-    for ending in [Ending::Refused, Ending::AnsweredAndCancelled].repeat(size(CONNECTIONS / 2, 80, 200)) {
-        connections.push(connection_after(&server, ending, BATCHES).await);
-    }
-    server.await_line("or for its reset streams").await;
-
-    others_are_served(&server.channel()).await;
-    assert_eq!(watch.message().await.unwrap().unwrap().events().len(), 1);
-}
-
 mod slow {
     use super::*;
+
+    #[tokio::test]
+    async fn reset_streams_count_against_the_memory() {
+        let server = with_little_memory().await;
+        let mut client = Client::connect([server.url()], None).await.unwrap();
+        let mut watch = client.watch("other", None).await.unwrap();
+        assert!(watch.message().await.unwrap().unwrap().created());
+
+        // At the size small, neither ending fills the budget alone. At the size long, they exceed the server's memory.
+        let mut connections = Vec::new();
+        for ending in [Ending::Refused, Ending::AnsweredAndCancelled].repeat(size(CONNECTIONS / 2, 80, 200)) {
+            connections.push(connection_after(&server, ending, BATCHES).await);
+        }
+        server.await_line("or for its reset streams").await;
+
+        others_are_served(&server.channel()).await;
+        assert_eq!(watch.message().await.unwrap().unwrap().events().len(), 1);
+    }
 
     async fn check_charged(ending: Ending, connections: usize, batches: usize) {
         let server = with_little_memory().await;
