@@ -74,7 +74,6 @@ pub struct Import {
     digest: Digest,
     report: ImportReport,
     expected_keys: Option<u64>,
-    is_replica: bool,
     finished: bool,
 }
 
@@ -110,7 +109,6 @@ impl Import {
             digest: Digest::default(),
             report: ImportReport::default(),
             expected_keys: None,
-            is_replica: false,
             finished: false,
         })
     }
@@ -171,7 +169,6 @@ impl Import {
 
     /// Makes the directory a replica's, which takes no writes but those of its source. It gets the file `replica`.
     pub(crate) fn make_replica(&mut self, replica_file: &[u8]) -> Result<(), Error> {
-        self.is_replica = true;
         let path = Entry::Replica.path(self.directory.path());
         let written = write_atomic(self.environment.fs.as_ref(), &path, replica_file);
         written.map_err(|error| Error::io(format!("write {}", path.display()), &error))?;
@@ -229,8 +226,8 @@ impl Import {
             return Err(wrong(format!("{} keys live at the end, {expected} are expected", self.report.keys)));
         }
         if revision > Revision::FIRST {
-            // A replica's source has made this revision at an unknown time, so it is undated (`mvcc/read/times.rs`).
-            if self.is_replica && mark_ms + 3 < now_ms {
+            // The source has made this revision, so it must not get the time of the import (`mvcc/read/times.rs`).
+            if mark_ms + 3 < now_ms {
                 self.memtable.marks.extend([(now_ms - 3, revision), (now_ms - 2, revision)]);
             }
             self.memtable.marks.insert(now_ms, revision);

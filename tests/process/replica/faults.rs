@@ -165,7 +165,8 @@ async fn no_time_selects_the_undated_deletions_of_a_first_copy() {
     for (main, kind) in [(Revision(2), put), (Revision(3), ChangeKind::Tombstone)] {
         import.add(Change { key: "a".into(), at: RevisionPair { main, sub: 0 }, kind }).unwrap();
     }
-    import.finish(Revision(5), &[]).unwrap();
+    // The deletion is the last revision, to which the import refers its own time.
+    import.finish(Revision(3), &[]).unwrap();
     imported.start_again().await;
     let replica = replica_of(&imported).await;
     await_output(&replica, "status", "is healthy").await;
