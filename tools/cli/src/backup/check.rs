@@ -120,7 +120,8 @@ fn check_timeline(
     if report.restored.is_some() && source.bucket.origin_of(timeline.id).map_err(explain)?.is_none() {
         report.faults.push(format!(
             "line.json of the timeline {} is missing, corrupt or not readable, so its cluster and parent are unknown; \
-             if a server still writes that timeline, delete the file and run `sternpost backup now --full`",
+             if a server still writes that timeline, delete the file and run `sternpost backup now --full`; \
+             otherwise check only later moments with --since",
             timeline.id
         ));
     }
