@@ -63,3 +63,12 @@ block export DIR=new.data OLD=a.data
 start old a
 healthy a
 check_writes
+
+# The same for the whole cluster
+stop a
+for name in a b c; do
+    rm -r $name.data
+    block export-member "--name a=--name $name" OLD=$name.data
+done
+start_cluster old
+check_writes
