@@ -3,6 +3,7 @@ package testserver
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"net"
 	"os"
@@ -41,6 +42,13 @@ func RunEtcd(t T, changes ...func(*embed.Config)) *kubernetes.Client {
 	}
 	t.Cleanup(func() { client.Close() })
 
+	// The server listens before it has opened its store. The client repeats a read until then.
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	if _, err := client.KV.Get(ctx, "ready"); err != nil {
+		t.Fatal(err)
+	}
+
 	// The tests count their requests through these two wrappers.
 	lists := storagetesting.NewKubernetesRecorder(client.Kubernetes)
 	client.Kubernetes = lists
@@ -67,9 +75,8 @@ func serve(t T, flags ...string) string {
 	}
 	t.Cleanup(func() {
 		server.Process.Signal(syscall.SIGTERM)
-		server.Wait()
-		if server.ProcessState.ExitCode() > 0 || server.ProcessState.Sys().(syscall.WaitStatus).Signal() == syscall.SIGABRT {
-			t.Errorf("the server has ended with %s:\n%s", server.ProcessState, &log)
+		if err := server.Wait(); err != nil {
+			t.Errorf("the server has ended with %v:\n%s", err, &log)
 		}
 	})
 
