@@ -2,6 +2,7 @@
 
 use std::sync::atomic::AtomicBool;
 
+use super::full_disk::{await_that, compact_to_the_end};
 use super::*;
 use crate::fs::FileSystem;
 use crate::fs::sim::{CrashStyle, Fault, FaultKind};
@@ -87,6 +88,45 @@ fn who_asks_on_a_full_disk_is_told_and_does_not_wait_for_space() {
         std::thread::yield_now();
     }
     keyspace.defragment().wait().unwrap();
+}
+
+#[test]
+fn no_put_is_refused_for_the_space_that_a_copy_takes_from_a_flush() {
+    const MIB: u64 = 1 << 20;
+    let machine = Machine::new(1);
+    let options = Options { cache_bytes: 256 << 10, ..Options::for_volume(32 * MIB) };
+    let keyspace = Keyspace::open(&dir(), options.clone(), machine.environment()).unwrap();
+    for batch in 0..70 {
+        let puts = (0..100).map(|n| Op::Put(put(&format!("{}/{batch}/{n}", batch % 2), kit::Rng::new(n).bytes(900))));
+        keyspace.txn(Txn { success: puts.collect(), ..Txn::default() }).wait().unwrap();
+    }
+    keyspace.flush().unwrap();
+    let file_bytes = keyspace.inner.shared.db().size_bytes();
+    drop(keyspace);
+
+    // The flush of 3,500 deletions may take as much space as the file has. That is left only without the copy.
+    machine.disk.set_capacity(2 * file_bytes + 4 * MIB);
+    let options = Options { tuning: Tuning { by_turns: true, ..Tuning::STANDARD }, ..options };
+    let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
+    let copying = keyspace.defragment();
+    await_that("most is copied", &keyspace, || {
+        keyspace.hooks().rest();
+        keyspace.hooks().give_turn();
+        keyspace.inner.shared.published().disk.sizes().beside_bytes > 5 * MIB
+    });
+
+    keyspace.delete_range(DeleteRange { range: KeyRange::prefix(key("0/")), prev_kv: false }).wait().unwrap();
+    compact_to_the_end(&keyspace);
+    keyspace.hooks().freeze();
+    assert_eq!(keyspace.hooks().give_turn(), Some("flush"));
+    let given_up = within("the defragmentation", move || copying.wait());
+    assert!(matches!(given_up, Err(Error::NoRoomToShrink { .. })), "{given_up:?}");
+
+    let again = keyspace.put(put("again", "1"));
+    keyspace.hooks().rest();
+    while keyspace.hooks().give_turn().is_some() {}
+    within("the put", move || again.wait()).unwrap();
+    keyspace.verify().unwrap();
 }
 
 /// A keyspace whose maintenance thread is held where it first syncs the new file.
