@@ -30,6 +30,8 @@ const ROWS_PER_CHANGE: u64 = 2;
 
 /// How often to check whether the last reader of the old database file has gone.
 const OLD_READERS_INTERVAL: Duration = Duration::from_millis(20);
+/// A commit that lacks space waits so many of these intervals for that reader: enough for a list, but not a snapshot.
+const OLD_READERS_CHECKS_MAX: usize = 50;
 
 /// The maintenance thread's defragmentation state.
 #[derive(Debug, Default)]
@@ -196,7 +198,7 @@ impl DefragmentationRun {
     }
 
     /// Abandons the running copy and refuses all defragmentation requests, because a flush or sweep needs the disk
-    /// space.
+    /// space. Drops the replaced database file too, if its readers finish soon.
     pub(crate) fn abandon_for_space(&mut self, shared: &Shared) {
         let db = shared.db();
         let needed = db.space_to_defragment();
@@ -205,6 +207,14 @@ impl DefragmentationRun {
             running.defragmentation.abandon();
         }
         shared.requests.defragmentations.answer_all(&Err(Error::NoRoomToShrink { needed, free }));
+
+        for _ in 0..OLD_READERS_CHECKS_MAX {
+            self.old.take_if(|old| old.is_unused());
+            if self.old.is_none() {
+                return;
+            }
+            std::thread::sleep(shared.test_turns.sleep_time(OLD_READERS_INTERVAL));
+        }
     }
 }
 

@@ -324,7 +324,7 @@ impl Maintenance<'_> {
         self.flushed_memtables.retain(|memtable| Arc::strong_count(memtable) > 1);
     }
 
-    /// Measures the free space, and lets a flush that has lacked it try again.
+    /// Rechecks free space after an idle period.
     fn recheck_space(&mut self) -> Result<(), Error> {
         self.stuck = false;
         self.update_space()
@@ -334,9 +334,8 @@ impl Maintenance<'_> {
         space::update(self.shared, self.defragmentation.bytes())
     }
 
-    /// Handles a commit that failed for lack of space. A defragmentation's files may occupy the missing space, so they
-    /// go first, and writes are refused only if the commit fails without them. A sweep, a later defragmentation or
-    /// another program may then free more.
+    /// Handles a commit that failed for lack of space. A defragmentation's files may occupy the missing space, so writes
+    /// are refused only if none of them can go. A sweep, a later defragmentation or another program may then free more.
     fn wait_for_space(&mut self) -> Result<(), Error> {
         let shared = self.shared;
         self.update_space()?;
@@ -347,9 +346,11 @@ impl Maintenance<'_> {
 
         let temporary_bytes = self.defragmentation.bytes();
         self.defragmentation.abandon_for_space(shared);
-        self.defragmentation.let_go(shared);
         if self.defragmentation.bytes() < temporary_bytes {
-            return self.recheck_space();
+            self.update_space()?;
+            // The flush could use up the space for a copy that frees more, so it waits for such a copy.
+            self.stuck &= self.defragmentation.saves_space(&shared.published(), true);
+            return Ok(());
         }
 
         shared.publish_db(|head| head.disk.record(DiskEvent::CommitLackedSpace));
