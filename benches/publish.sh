@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154 # benches/run sets $target, $load and $capacity_options.
 # `benches/run publish`: measures rows in steps that survive an interruption, and then replaces their published results.
 
-published_rows=(cluster-5000 cluster-10000 capacity capacity-single members-1000 benchmark tls-cas put-1 watch-1000 slow-fsync
+published_rows=(cluster-2500 cluster-5000 cluster-10000 capacity capacity-single members-1000 benchmark tls-cas put-1 watch-1000 slow-fsync
     members idle-members large)
 # Just over two of Sternpost's flushes at the rate of 1,000 nodes.
 steady_seconds=145

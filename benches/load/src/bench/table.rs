@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::Failure;
 use crate::bench::record::{self, Record};
-use crate::bench::table_lines::{CLUSTER, HEADLINE_NODES, Line, Role, SECTIONS, Section};
+use crate::bench::table_lines::{CLUSTER, Line, Role, SECTIONS, Section};
 use crate::calls::CallsMean;
 
 const BEGIN: &str = "<!-- measured -->";
@@ -173,16 +173,13 @@ fn rows_by_origin(records: &[Record], sections: &[Section<'_>]) -> BTreeMap<RowO
     groups
 }
 
-/// The headline: the clusters that both servers finish, the largest that each holds, and the mean of all calls. It has
-/// ratios, because a time differs fivefold between machines.
+/// The headline: the largest cluster that both servers finish, the largest that each holds, and the mean of all calls.
+/// It has ratios, because a time differs fivefold between machines.
 fn front_table(records: &[Record], calls: Option<&CallsMean>) -> String {
     let mut text = String::from("| work | figure | Sternpost | etcd |\n|---|---|--:|--:|\n");
     let clusters = clusters(records);
-    for (&nodes, row) in clusters.iter().filter(|(nodes, _)| HEADLINE_NODES.contains(nodes)) {
-        let measured = Measured::newest(records, row);
-        if !measured.failed.is_empty() {
-            continue;
-        }
+    let mut runs = clusters.iter().map(|(&nodes, row)| (nodes, Measured::newest(records, row)));
+    if let Some((nodes, measured)) = runs.rfind(|(_, measured)| measured.pair("etcd-apart", "p99_ms").is_some()) {
         let mut title = format!("{} nodes", grouped(nodes.into(), 0));
         for Line { figure, heading, .. } in CLUSTER.iter().filter(|line| line.role == Role::Headline) {
             let (name, _unit) = heading.rsplit_once(", ").expect("a headline's heading ends with its unit");
@@ -412,13 +409,14 @@ mod tests {
     fn the_headline_has_single_runs_of_one_commit_on_one_machine() {
         let records = record::read(&published().results).unwrap();
         let mut origins = CallsMean::read(&published().calls).unwrap().unwrap().origins;
-        for (nodes, row) in clusters(&records) {
+        let mut etcd_has_failed = false;
+        for row in clusters(&records).into_values() {
             let rounds = newest_rounds(&records, row);
             origins.extend(rounds.iter().map(|record| (record.commit.clone(), record.machine.clone())));
 
             let servers = Vec::from_iter(rounds.iter().map(|record| record.server.as_str()));
-            let is_alone = servers == ["sternpost"] && !HEADLINE_NODES.contains(&nodes);
-            assert!(servers == CLUSTER_SERVERS || is_alone, "{row}: {servers:?}");
+            assert!(servers == CLUSTER_SERVERS || (servers == ["sternpost"] && etcd_has_failed), "{row}: {servers:?}");
+            etcd_has_failed |= Measured::newest(&records, row).failed.contains("etcd-apart");
         }
 
         assert_eq!(origins.len(), 1, "measure the clusters and the calls without a commit in between: {origins:?}");
@@ -468,11 +466,12 @@ mod tests {
         assert!(front_table(&records, None).contains("| nodes | 15,000 or more | below 10,000 |"));
 
         records.extend([cluster(5000, "sternpost", Some(45.0)), cluster(5000, "etcd-apart", Some(90.0))]);
+        records.extend([cluster(2500, "sternpost", Some(9.0)), cluster(2500, "etcd-apart", Some(10.0))]);
         records.push(cluster(20_000, "sternpost", Some(1100.0)));
         let table = front_table(&records, None);
         assert!(table.contains("| nodes | 15,000 | 5,000 |"), "{table}");
         assert!(table.contains("| 5,000 nodes | relative p99 of writes | 0.50 | 1.00 |"), "{table}");
-        assert!(!table.contains("10,000 nodes"), "{table}");
+        assert!(!table.contains("10,000 nodes") && !table.contains("2,500"), "{table}");
         assert!(!table.contains("20,000") && whole_table(&records).contains("`cluster-20000`"), "{table}");
     }
 
@@ -499,7 +498,7 @@ mod tests {
             }
         }
 
-        let named = ["members peak_mib 2.2", "members killed_ms 1.2"];
+        let named = ["members peak_mib 2.0"];
         assert_eq!(behind, named, "rewrite \"etcd is ahead\" in README.md and benches/README.md, and this list");
     }
 }

@@ -17,7 +17,7 @@ pub(super) struct Line {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// The README repeats it for the clusters of `HEADLINE_NODES`.
+    /// The README repeats it for the largest cluster that both servers finish.
     Headline,
     Comparison,
     /// It qualifies another line, and no server is better or worse in it.
@@ -42,8 +42,6 @@ const CAPACITY: &[Line] = &[
     context("cpu_us", "CPU µs per write at the rate held"),
     context("generator_cores", "cores of the load generator"),
 ];
-
-pub(super) const HEADLINE_NODES: [u32; 2] = [5000, 10_000];
 
 /// The timetable of the workload, with all objects of a cluster. Each row `cluster-NODES` has these lines.
 pub(super) const CLUSTER: &[Line] = &[
