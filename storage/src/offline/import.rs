@@ -225,7 +225,9 @@ impl Import {
         if let Some(expected) = self.expected_keys.filter(|expected| *expected != self.report.keys) {
             return Err(wrong(format!("{} keys live at the end, {expected} are expected", self.report.keys)));
         }
-        if revision > Revision::FIRST {
+        // If the source's marks date the last change, a further mark of its revision would replace that time.
+        let is_dated = self.last_mark.is_some() && marked >= self.compacted && revision == self.last.main;
+        if revision > Revision::FIRST && !is_dated {
             // The source has made this revision, so it must not get the time of the import (`mvcc/read/times.rs`).
             if mark_ms + 3 < now_ms {
                 self.memtable.marks.extend([(now_ms - 3, revision), (now_ms - 2, revision)]);

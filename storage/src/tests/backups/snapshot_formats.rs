@@ -70,7 +70,11 @@ fn alarms_and_the_times_of_revisions_come_back() {
                 None => assert!(now.is_none_or(|revision| revision.0 <= compacted)),
             }
         }
-        assert_eq!(again.revision_at(file.clock.wall_ms()).unwrap(), Some(revision));
+        // The last revision keeps its time too, so that it does not pass for a change since the snapshot.
+        assert_eq!(again.history().time_of(revision), keyspace.history().time_of(revision), "seed {seed}");
+        for time_ms in [now + 2000, file.clock.wall_ms()] {
+            assert_eq!(again.history().revision_at(time_ms).unwrap(), Some(revision), "seed {seed}");
+        }
         again.verify().unwrap();
         // With a bump all that is compacted, and only the restore has a time.
         let bumped = restored(&machine_with(&taken, seed + 200), 1000);
