@@ -61,20 +61,14 @@ impl Scene {
                 self.server.traced().arm(Some(trap));
                 self.sprung(None).await;
             }
-            Phase::Release => {
-                self.crew.load.pause().await;
-                defragment(self.server.channel()).await;
-                self.server.traced().arm(Some(trap));
-                // Nothing is left to write, so the log gives its spare files back.
-                self.sprung(Some(tokio::spawn(defragment(self.server.channel())))).await;
-            }
             Phase::Sweep => {
                 self.crew.load.pause().await;
                 let (channel, revision) = (self.server.channel(), self.crew.load.recorded_by_all() - 20);
                 self.server.traced().arm(Some(trap));
                 self.sprung(Some(tokio::spawn(compact(channel, revision)))).await;
             }
-            Phase::Rewrite => {
+            // A defragmentation deletes the WAL's old and spare files, and then copies the database file.
+            Phase::Release | Phase::Rewrite => {
                 self.crew.load.pause().await;
                 self.server.traced().arm(Some(trap));
                 self.sprung(Some(tokio::spawn(defragment(self.server.channel())))).await;
