@@ -146,14 +146,17 @@ async fn a_watch_gets_the_deletions_at_the_end_of_a_hole_and_the_history_lists_e
 }
 
 #[tokio::test]
-async fn the_last_revision_of_a_first_copy_is_undated() {
+async fn the_last_revision_of_a_first_copy_keeps_the_time_that_its_source_knows() {
     let (source, _) = source().await;
     run_all(&source, &["put a old"]);
+    // Times are shown to the second.
+    sleep(Duration::from_millis(1100)).await;
     let replica = replica_of(&source).await;
     await_output(&replica, "status", "is healthy").await;
 
-    let listing = replica.run("history a -o json").unwrap();
-    assert!(listing.contains(r#""time":null"#), "{listing}");
+    let [original, copied] = [&source, &replica].map(|server| server.run("history a -o json").unwrap());
+    assert!(original.contains(r#""time":"2"#), "{original}");
+    assert_eq!(copied, original);
 }
 
 #[tokio::test]
